@@ -53,12 +53,8 @@ pub struct PartitionChange<'a> {
     pub min_isr: usize,
     /// Whether eligible leader replicas are kept.
     pub elr_enabled: bool,
-    /// Whether the last known ELR may list other replicas besides the last leader.
-    pub remembers_replicas: bool,
-    /// See [`FeaturesImage::elects_by_witnesses`].
-    pub elects_by_witnesses: bool,
-    /// The known defects of the replicas after the change; `None` unless [`FeaturesImage::records_integrity`].
-    pub integrity: Option<PartitionIntegrity>,
+    /// The known defects of the replicas after the change.
+    pub integrity: PartitionIntegrity,
     /// The type of election.
     pub election: Election,
     /// The in-sync replicas that are wanted.
@@ -115,9 +111,7 @@ impl<'a> PartitionChange<'a> {
             is_acceptable_leader,
             min_isr,
             elr_enabled: features.elr_enabled(),
-            remembers_replicas: features.remembers_replicas(),
-            elects_by_witnesses: features.elects_by_witnesses(),
-            integrity: features.records_integrity().then(|| partition.integrity.clone()),
+            integrity: partition.integrity.clone(),
             election: Election::Online,
             target_isr: partition.isr.clone(),
             target_leader_recovery_state: partition.leader_recovery_state,
@@ -152,10 +146,8 @@ impl<'a> PartitionChange<'a> {
         if elr != partition.elr {
             record.eligible_leader_replicas = Some(elr);
         }
-        if let Some(integrity) = &self.integrity
-            && *integrity != partition.integrity
-        {
-            record.integrity = Some(integrity.clone());
+        if self.integrity != partition.integrity {
+            record.integrity = Some(self.integrity.clone());
         }
         self.target.set_changes(partition, &mut record);
         if self.target_leader_recovery_state != partition.leader_recovery_state {
@@ -198,14 +190,14 @@ impl<'a> PartitionChange<'a> {
 
     /// Whether the metadata knows of no defect in this replica's log.
     fn is_complete(&self, replica: i32) -> bool {
-        self.integrity.as_ref().is_none_or(|it| !it.incomplete.contains(&replica))
+        !self.integrity.incomplete.contains(&replica)
     }
 
     /// Whether the record must name the same leader again, which raises the leader epoch. That fences the fetches of a
     /// removed replica, and of a replica that does not know of a new loss yet.
     fn needs_new_epoch(&self) -> bool {
         let partition = self.partition;
-        let has_loss = self.integrity.as_ref().is_some_and(|it| it.lost != partition.integrity.lost);
+        let has_loss = self.integrity.lost != partition.integrity.lost;
         let removes_replica = partition.replicas.iter().any(|replica| !self.target.replicas.contains(replica));
         partition.has_leader() && (has_loss || removes_replica)
     }
@@ -223,7 +215,7 @@ impl<'a> PartitionChange<'a> {
                 elr.retain(|replica| *replica != leader && self.keeps_eligible(&isr));
             }
             // The ISR has kept all members that were fenced together.
-            Elected::Clean(_) if self.elects_by_witnesses && !self.elr_enabled && !self.partition.has_leader() => {
+            Elected::Clean(_) if !self.elr_enabled && !self.partition.has_leader() => {
                 isr.retain(|replica| (self.is_acceptable_leader)(*replica));
             }
             Elected::Clean(_) | Elected::Nobody => {}
@@ -251,10 +243,8 @@ impl<'a> PartitionChange<'a> {
         }
 
         let passed_over = self.passed_over_by(leader);
-        record.is_partial_election = self.elects_by_witnesses && !passed_over.is_empty();
-        if let Some(integrity) = &mut self.integrity {
-            integrity.pass_over(&passed_over);
-        }
+        record.is_partial_election = !passed_over.is_empty();
+        self.integrity.pass_over(&passed_over);
 
         // Only a replica without a log can be elected while its directory is not online.
         if !(self.is_acceptable_leader)(leader) {
@@ -266,12 +256,9 @@ impl<'a> PartitionChange<'a> {
     /// the leader epochs do not show. So the loss counts as new for them.
     fn repeat_loss_for(&mut self, leader: i32) {
         let partition = self.partition;
-        if let Some(integrity) = &mut self.integrity
-            && !integrity.lost.is_empty()
-            && partition.integrity.passed_over.contains(&leader)
-        {
-            integrity.loss_epoch = Some(partition.leader_epoch + 1);
-            integrity.pass_over(&without(&partition.replicas, &[leader]));
+        if !self.integrity.lost.is_empty() && partition.integrity.passed_over.contains(&leader) {
+            self.integrity.loss_epoch = Some(partition.leader_epoch + 1);
+            self.integrity.pass_over(&without(&partition.replicas, &[leader]));
         }
     }
 
@@ -423,10 +410,8 @@ impl<'a> PartitionChange<'a> {
         let Some(last_leader) = self.last_leader(after) else { return Vec::new() };
 
         let mut last_known_elr = vec![last_leader];
-        if self.remembers_replicas {
-            let others = after.replicas.iter().copied().filter(|id| *id != last_leader);
-            last_known_elr.extend(others.filter(|id| self.must_remember(*id, after, is_unclean)));
-        }
+        let others = after.replicas.iter().copied().filter(|id| *id != last_leader);
+        last_known_elr.extend(others.filter(|id| self.must_remember(*id, after, is_unclean)));
 
         // A list with only the last leader is not needed while that replica leads, or is the only member of the ISR.
         let is_leader_known = after.has_leader() || (!self.elr_enabled && after.isr == [last_leader]);
@@ -454,7 +439,7 @@ impl<'a> PartitionChange<'a> {
         }
 
         // The replicas that had all committed records still have them, as long as nothing is committed.
-        let commits_nothing = self.keeps_eligible(&after.isr) || (self.elects_by_witnesses && !after.has_leader());
+        let commits_nothing = self.keeps_eligible(&after.isr) || !after.has_leader();
         commits_nothing && !is_unclean
     }
 
@@ -473,7 +458,6 @@ impl<'a> PartitionChange<'a> {
             return known;
         }
         // Without eligible leader replicas, the ISR keeps its last member for as long as it can.
-        let last_in_sync = before.isr.first().copied();
-        if self.elects_by_witnesses { known.or(last_in_sync) } else { last_in_sync.or(known) }
+        known.or(before.isr.first().copied())
     }
 }

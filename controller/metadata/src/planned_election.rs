@@ -1,6 +1,6 @@
 //! An unclean election that takes place only as `milena recover-partitions` has planned it.
 //!
-//! The plan travels in a tagged field of ElectLeaders. A controller of an older release ignores it, and chooses the leader itself.
+//! The plan travels in a tagged field of ElectLeaders.
 
 use bytes::{Buf as _, Bytes};
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;

@@ -30,8 +30,7 @@ pub(crate) struct Takeover {
 
 impl Takeover {
     pub(crate) fn begin(image: &MetadataImage, now: Instant) -> Self {
-        let brokers =
-            image.brokers.alive().filter(|it| image.features.elects_by_witnesses() && !image.is_left_by_kafka(it));
+        let brokers = image.brokers.alive().filter(|it| !image.is_left_by_kafka(it));
         let silent = brokers.map(|broker| (broker.id, broker.epoch)).collect();
         Self { began: now, silent, dead: BTreeMap::new(), deferred: Vec::new() }
     }

@@ -28,9 +28,7 @@ impl UncleanElection {
         (change.is_partial_election || before.is_unclean_leader(change.leader)).then(|| Self {
             partition: format!("{}-{}", topic.name, change.partition_id),
             leader: change.leader,
-            is_best: (before.replicas.len() == 1 || image.features.elects_by_witnesses())
-                && !change.is_partial_election
-                && change.directories.is_none(),
+            is_best: !change.is_partial_election && change.directories.is_none(),
         })
     }
 }

@@ -142,9 +142,6 @@ fn on_report(context: &Context<'_>, broker: &BrokerRegistration, report: &LogRep
 
 /// Records the defects that a broker reports for its replica. A complete replica replaces an incomplete leader.
 fn on_integrity(context: &Context<'_>, broker: i32, report: &IntegrityReport) -> Option<PartitionChangeRecord> {
-    if !context.image.features.records_integrity() {
-        return None;
-    }
     let topic = context.image.topics.by_id(report.topic_id)?;
     let partition = topic.partitions.get(&report.partition_id).filter(|it| it.replicas.contains(&broker))?;
 

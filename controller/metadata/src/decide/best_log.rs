@@ -33,7 +33,6 @@ struct Rank {
 pub(super) struct Candidates<'a> {
     replicas: Vec<Candidate<'a>>,
     last_leader: Option<i32>,
-    all_can_report: bool,
     /// No broker is still recovering its logs, and the absent replicas have had one session timeout to return.
     is_settled: bool,
 }
@@ -106,7 +105,7 @@ impl<'a> Candidates<'a> {
     ) -> Self {
         let image = context.image;
         if partition.has_leader() {
-            return Self { replicas: Vec::new(), last_leader: None, all_can_report: true, is_settled: false };
+            return Self { replicas: Vec::new(), last_leader: None, is_settled: false };
         }
 
         // A broker that still has Kafka's registration may never return. So an election waits for its report only if it
@@ -125,7 +124,7 @@ impl<'a> Candidates<'a> {
                 is_directory_online: is_directory_online(image, partition, id),
                 had_all_committed,
                 may_have_all_committed: partition.counts_on(id),
-                is_newcomer: image.features.remembers_replicas() && partition.is_newcomer(id),
+                is_newcomer: partition.is_newcomer(id),
                 is_complete: !partition.integrity.incomplete.contains(&id),
             });
         }
@@ -138,9 +137,9 @@ impl<'a> Candidates<'a> {
         let is_replica_settled = |replica: &Candidate<'_>| {
             context.log_reports.is_settled(image, topic_id, index, replica.id) && !is_left_by_kafka(image, replica.id)
         };
-        let is_settled = image.features.elects_by_witnesses() && replicas.iter().all(is_replica_settled);
+        let is_settled = replicas.iter().all(is_replica_settled);
 
-        Self { replicas, last_leader, all_can_report: all_can_report(image, partition), is_settled }
+        Self { replicas, last_leader, is_settled }
     }
 
     /// The choices for an election.
@@ -166,9 +165,6 @@ impl<'a> Candidates<'a> {
             && only.may_lead()
         {
             return Some(only.id);
-        }
-        if !self.all_can_report {
-            return self.last_leader().filter(|leader| leader.may_lead()).map(|leader| leader.id);
         }
 
         // A leader that lacks committed records would truncate them from the logs on disks that are merely unmounted.
@@ -306,10 +302,4 @@ fn has_older_copy(replicas: &[Candidate<'_>], leader: i32, leader_epoch: LeaderE
     };
     let mut reports = replicas.iter().filter_map(|replica| replica.report);
     reports.any(|report| report.tail.disproves(&of_leader.tail, leader_epoch))
-}
-
-/// Whether all replicas on Milena brokers run a release that reports logs.
-pub(super) fn all_can_report(image: &MetadataImage, partition: &PartitionRegistration) -> bool {
-    let brokers = partition.replicas.iter().filter_map(|id| image.brokers.get(*id));
-    brokers.filter(|broker| !image.is_left_by_kafka(broker)).all(|broker| broker.reports_logs())
 }

@@ -11,7 +11,7 @@ use crate::record::{PartitionChangeRecord, Record};
 use crate::topic_config;
 
 use super::Context;
-use super::best_log::{Candidates, all_can_report};
+use super::best_log::Candidates;
 
 /// What happened to a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,7 +89,7 @@ pub(super) fn partition_changes_where(
             }
             // Without eligible leader replicas, only log reports can give a leader to a partition with an empty ISR.
             if let BrokerEvent::StoppedUncleanly(id) = event
-                && (image.features.elr_enabled() || (partition.replicas.len() > 1 && all_can_report(image, partition)))
+                && (image.features.elr_enabled() || partition.replicas.len() > 1)
             {
                 change.unclean_shutdown_replica = Some(id);
             }

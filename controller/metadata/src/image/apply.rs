@@ -163,8 +163,9 @@ impl MetadataImage {
         } else {
             vec![self.topics.by_name(topic_name)?.id]
         };
-        // Without a leader nothing is committed, so the replicas stay complete under any minimum.
-        let clears_all = !self.features.elects_by_witnesses();
+        // Without a leader nothing is committed, so the replicas stay complete under any minimum. Kafka clears those
+        // partitions too, and so do the records that were written below level 6.
+        let clears_all = self.is_joined() || self.features.milena_version() < 6;
         for id in ids {
             self.topics.update(id, |topic| {
                 let with_elr = |partition: &PartitionRegistration| {

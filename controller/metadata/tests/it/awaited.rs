@@ -1,7 +1,7 @@
 //! Which replicas and disks an election by logs waits for, and what the metadata remembers for it.
 
 use milena_metadata::decide::LogReports;
-use milena_metadata::image::{ELIGIBLE_LEADER_REPLICAS_VERSION, MILENA_VERSION};
+use milena_metadata::image::ELIGIBLE_LEADER_REPLICAS_VERSION;
 use milena_metadata::log_report::Loss;
 use milena_metadata::record::{ClearElrRecord, NO_LEADER};
 use milena_metadata::{MetadataImage, Operation, Record};
@@ -233,16 +233,4 @@ fn a_cancelled_reassignment_leaves_no_memory_of_its_replicas() {
     assert_eq!(outage.partition().last_known_elr, [1, 2]);
     reassign(&mut outage.0, None);
     assert_eq!(outage.partition().last_known_elr, [0; 0]);
-}
-
-/// A controller of release 0.1.0 elects the last known leader only if the list has no other entry.
-#[test]
-fn at_the_lowest_level_only_the_last_leader_is_remembered_and_every_added_replica_is_awaited() {
-    let outage = Outage::with_broker_3_behind(&[MILENA_VERSION], Outage::restart);
-    assert_eq!(outage.partition().last_known_elr, [2]);
-
-    let mut outage = Outage::while_adding(&[MILENA_VERSION]);
-    outage.fence(2);
-    outage.restart(1);
-    assert_eq!(outage.report(1, WHOLE), NO_LEADER);
 }

@@ -297,21 +297,6 @@ fn an_unclean_election_takes_the_best_log_that_is_there() {
     assert_eq!(outage.leader(), 2);
 }
 
-#[test]
-fn beside_a_broker_of_an_older_release_the_last_known_leader_returns_unless_it_has_lost_its_log() {
-    for (loss, expected) in [(None, 3), (Some(Loss::Log), NO_LEADER)] {
-        let mut outage = Outage::before(&[]);
-        let mut request = Cluster::registration(1, 99, -1);
-        request.features.retain(|feature| feature.name.as_str() != "milena.log.reports");
-        outage.0.run(Operation::RegisterBroker { version: 4, request });
-        outage.restart(2);
-        outage.0.run(Operation::RegisterBroker { version: 4, request: Cluster::registration(3, 99, -1) });
-        outage.0.run(outage.operation(3, NO_LOG, loss));
-        outage.0.heartbeat(3, false, false);
-        assert_eq!(outage.leader(), expected);
-    }
-}
-
 /// Beside a broker that was gone at the adoption, the last leader was elected with an empty log, and erased the other's.
 #[test]
 fn the_best_log_leads_beside_a_registration_that_kafka_left() {

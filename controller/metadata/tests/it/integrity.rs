@@ -3,16 +3,15 @@
 use std::ops::Range;
 
 use kafka_protocol::messages::ElectLeadersRequest;
-use milena_metadata::image::{ELIGIBLE_LEADER_REPLICAS_VERSION, MILENA_VERSION};
+use milena_metadata::image::ELIGIBLE_LEADER_REPLICAS_VERSION;
 use milena_metadata::integrity::{IntegrityReport, PartitionIntegrity};
 use milena_metadata::partition_change::{Election, PartitionChange};
-use milena_metadata::record::{FeatureLevelRecord, NO_LEADER, decode_all, encode_all};
-use milena_metadata::{MetadataImage, Operation, PartitionRegistration, Record};
+use milena_metadata::record::{NO_LEADER, decode_all, encode_all};
+use milena_metadata::{MetadataImage, Operation, PartitionRegistration};
 use uuid::Uuid;
 
 use crate::alter_partition::{alter_partition_request, wanted};
 use crate::best_log::Outage;
-use crate::features::update;
 use crate::reassignments::reassign;
 
 /// A healthy partition on brokers 1 to 3, with and without eligible leader replicas.
@@ -234,24 +233,5 @@ fn a_report_of_a_broker_without_a_replica_or_with_an_old_epoch_changes_nothing()
     for (epoch, report) in [(outage.epoch(1) - 1, report), (outage.epoch(1), unknown)] {
         let request = IntegrityReport::request(1, epoch, &[report]);
         assert_eq!(outage.0.run(Operation::AssignReplicasToDirs { version: 0, request }).records, []);
-    }
-}
-
-#[test]
-fn nothing_is_recorded_below_level_7_and_the_level_never_falls() {
-    for mut outage in partitions() {
-        outage.0.apply(&[Record::FeatureLevel(FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: 6 })]);
-        assert_eq!(outage.report_integrity(1, false, 0..10), 0);
-        outage.set_isr(&[1]);
-        outage.fence(1);
-        assert_eq!(outage.request_unclean_election(), 2);
-        assert_eq!(outage.integrity(), PartitionIntegrity::default());
-        assert_eq!(outage.partition().partial_election_epoch, outage.partition().leader_epoch);
-
-        assert_eq!(update(&mut outage.0, 1, &[(MILENA_VERSION, 7, 1)]).0, 0);
-        assert_eq!(outage.report_integrity(3, false, 0..0), 1);
-        // A safe and an unsafe downgrade.
-        assert_eq!([2, 3].map(|kind| update(&mut outage.0, 1, &[(MILENA_VERSION, 6, kind)]).0), [95; 2]);
-        assert_eq!(outage.integrity().incomplete, [3]);
     }
 }

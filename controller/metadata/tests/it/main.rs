@@ -31,6 +31,8 @@ mod mirror_acls;
 #[cfg(test)]
 mod mirrors;
 #[cfg(test)]
+mod older_levels;
+#[cfg(test)]
 mod properties;
 #[cfg(test)]
 mod reassignments;

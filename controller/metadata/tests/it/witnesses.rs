@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use milena_metadata::image::{ELIGIBLE_LEADER_REPLICAS_VERSION, MILENA_VERSION};
+use milena_metadata::image::ELIGIBLE_LEADER_REPLICAS_VERSION;
 use milena_metadata::log_report::Trust::{self, Doubtful, Intact, Synced};
 use milena_metadata::log_report::{LogReport, LogTail, Loss};
-use milena_metadata::record::{FeatureLevelRecord, NO_LEADER, decode_all, encode_all};
-use milena_metadata::{MetadataImage, Operation, Record};
+use milena_metadata::record::{NO_LEADER, decode_all, encode_all};
+use milena_metadata::{MetadataImage, Operation};
 
 use crate::best_log::Outage;
 
@@ -180,16 +180,6 @@ fn a_broker_that_dies_after_its_report_is_awaited_for_a_session() {
 fn the_report_of_a_dead_broker_still_shows_that_the_others_may_lack_committed_records() {
     check_dead_leader(log(1, 12, Intact).1, Intact, None);
     check_dead_leader(log(1, 12, Synced).1.with_high_watermark(11), Synced, None);
-}
-
-#[test]
-fn below_the_level_every_replica_is_awaited_and_nothing_is_recorded() {
-    for mut outage in outages(&[1, 2]) {
-        outage.0.apply(&[Record::FeatureLevel(FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: 5 })]);
-        outage.restart(1);
-        assert_eq!([1, 2].map(|it| outage.report_at(SESSION * it, &[log(1, 10, Synced)], None)), [NO_LEADER; 2]);
-        assert_eq!((outage.request_unclean_election(), outage.partition().partial_election_epoch), (1, -1));
-    }
 }
 
 /// The broker with the new disk registered last, became the last leader, and was awaited for ever.
