@@ -16,9 +16,7 @@ use kafka_protocol::ResponseError;
 use super::response::ApiError;
 use super::{Allowance, Context, Decision, Response};
 use crate::image::{MetadataImage, TopicImage};
-use crate::mirror::{
-    ChangeMirror, Mirror, MirrorChange, MirrorConfig, MirrorOutcome, MirrorState, RESTORE, Rule, UPGRADE_FIRST,
-};
+use crate::mirror::{ChangeMirror, Mirror, MirrorChange, MirrorConfig, MirrorOutcome, MirrorState, RESTORE, Rule};
 use crate::record::{MirrorRecord, PartitionChangeRecord, Record};
 use crate::topic_name::{abbreviated, validate_topic_name};
 
@@ -86,9 +84,6 @@ impl Draft {
 
 fn change(context: &Context<'_>, draft: &mut Draft, request: ChangeMirror) -> Result<(), ApiError> {
     let ChangeMirror { mirror: name, change } = request;
-    if !context.image.features.allows_mirrors() {
-        return Err(ApiError::new(ResponseError::UnsupportedVersion, UPGRADE_FIRST));
-    }
     let Some(mirror) = context.image.mirrors.get(&name) else {
         return match change {
             MirrorChange::Create { config, source_cluster_id } => {

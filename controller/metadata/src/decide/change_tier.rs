@@ -25,7 +25,7 @@ pub struct ChangeTier {
     pub based_on: i64,
     /// The partition, and the values that `change` names.
     pub wanted: TierRecord,
-    /// The store that has the new manifest. Release 0.6.0 names none.
+    /// The store that has the new manifest; `None` for a change without a manifest.
     pub store_id: Option<Uuid>,
 }
 
@@ -56,9 +56,6 @@ pub(super) fn decide(context: &Context<'_>, request: &ChangeTier) -> Decision {
 /// `None` if the change is refused, or changes nothing.
 fn records(image: &MetadataImage, request: &ChangeTier) -> Option<Vec<Record>> {
     current_registration(image, request.broker_id, request.broker_epoch)?;
-    if !image.features.allows_tiering() {
-        return None;
-    }
 
     let TierRecord { topic_id, partition_id, tier: wanted } = request.wanted;
     let present = image.tiers.get(topic_id, partition_id);

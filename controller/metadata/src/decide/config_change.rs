@@ -170,9 +170,7 @@ fn check_topic(context: &Context<'_>, name: &str, all: &ConfigMap) -> Result<(),
 pub(super) fn check_topic_configs(context: &Context<'_>, name: &str, all: &ConfigMap) -> Result<(), ApiError> {
     let image = context.image;
     topic_config::validate(all)
-        .and_then(|()| {
-            topic_config::validate_tiering(image.configs.topic(name), all, &context.layers(), &image.features)
-        })
+        .and_then(|()| topic_config::validate_tiering(image.configs.topic(name), all, &context.layers()))
         .and_then(|()| topic_config::validate_schema_validation(image, name, is_internal(name), all))
         .map_err(|error| ApiError::new(ResponseError::InvalidConfig, error.to_string()))?;
     if is_internal(name) && all.get(REMOTE_STORAGE_ENABLE).is_some_and(|value| is_true(value)) {

@@ -54,7 +54,7 @@ pub fn has_schema_validation(topic: &ConfigMap) -> bool {
     SWITCHES.iter().any(|key| is_on(topic, key))
 }
 
-/// The subjects of a topic's keys and of its values. `None` for those that are not checked.
+/// The subjects of a topic's keys and of its values. `None` for those that are not checked. A joined broker checks none.
 pub fn required_subjects(image: &MetadataImage, topic: &str) -> [Option<RequiredSubject>; 2] {
     let configs = image.configs.topic(topic);
     let text = |key: &str| configs.get(key).map(|value| value.trim());
@@ -62,7 +62,7 @@ pub fn required_subjects(image: &MetadataImage, topic: &str) -> [Option<Required
     let context = context.filter(|name| ![DEFAULT_CONTEXT, ""].contains(name));
     let context = context.map(|name| format!(":.{name}:")).unwrap_or_default();
     [(0, "key"), (1, "value")].map(|(index, suffix)| {
-        let is_checked = is_on(configs, SWITCHES[index]) && image.features.validates_schemas();
+        let is_checked = is_on(configs, SWITCHES[index]) && !image.is_joined();
         is_checked.then(|| match text(STRATEGY_KEYS[index]) {
             Some(RECORD_NAME) => RequiredSubject::RecordNameAfter(context.clone()),
             Some(TOPIC_RECORD_NAME) => RequiredSubject::RecordNameAfter(format!("{context}{topic}-")),
@@ -79,13 +79,8 @@ pub fn switches_of(key: &str) -> impl Iterator<Item = &'static str> {
 
 /// What the cluster lacks to validate schemas. The text continues a sentence about the validation.
 pub fn validation_obstacle(image: &MetadataImage) -> Option<&'static str> {
-    if !image.features.validates_schemas() {
-        Some("needs milena.version 9. Upgrade all nodes, then raise milena.version with kafka-features.sh.")
-    } else if image.schema_topics().next().is_none() {
-        Some("needs a schema registry. Set schema.registry.listener on a broker first.")
-    } else {
-        None
-    }
+    let has_registry = image.schema_topics().next().is_some();
+    (!has_registry).then_some("needs a schema registry. Set schema.registry.listener on a broker first.")
 }
 
 /// Checks the keys that a change gives a topic. Unchanged keys pass, so that a missing registry blocks no other change.
@@ -106,15 +101,13 @@ pub(crate) fn validate_schema_validation(
         )));
     }
     let obstacle = validation_obstacle(image).filter(|_| !awaits_cutover(image, topic));
-    let keys = SCHEMA_VALIDATION_CONFIGS.iter().map(|definition| definition.name);
-    for key in keys.filter(|key| all.contains_key(*key) && all.get(*key) != before.get(*key)) {
-        let turns_on = SWITCHES.contains(&key) && is_on(all, key);
+    for key in SWITCHES.into_iter().filter(|key| is_on(all, key) && all.get(*key) != before.get(*key)) {
         let reason = match obstacle {
-            Some(obstacle) if turns_on || !image.features.validates_schemas() => obstacle,
-            _ if turns_on && (is_internal || image.schema_topics().any(|name| name == topic)) => {
+            Some(obstacle) => obstacle,
+            None if is_internal || image.schema_topics().any(|name| name == topic) => {
                 "cannot be enabled for an internal topic, or for the topic of the schema registry."
             }
-            _ => continue,
+            None => continue,
         };
         return Err(InvalidConfig(format!("{key} {reason}")));
     }

@@ -1,7 +1,7 @@
 //! Whether a topic may be tiered, or stop being tiered (`LogConfig.validateTopicLogConfigValues`).
 
 use crate::config_def::InvalidConfig;
-use crate::image::{ConfigMap, FeaturesImage, REMOTE_STORAGE_ENABLE, is_true};
+use crate::image::{ConfigMap, REMOTE_STORAGE_ENABLE, is_true};
 
 use super::{Layers, effective};
 
@@ -10,7 +10,6 @@ pub(crate) fn validate_tiering(
     before: &ConfigMap,
     topic: &ConfigMap,
     layers: &Layers<'_>,
-    features: &FeaturesImage,
 ) -> Result<(), InvalidConfig> {
     let refuse = |message: &str| Err(InvalidConfig(message.to_owned()));
     let is_set = |configs: &ConfigMap, name: &str| configs.get(name).is_some_and(|value| is_true(value));
@@ -29,12 +28,6 @@ pub(crate) fn validate_tiering(
     if !layers.static_config.get("remote.log.storage.system.enable").is_some_and(|value| is_true(value)) {
         return refuse(
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.",
-        );
-    }
-    if !features.allows_tiering() {
-        return refuse(
-            "Tiered storage needs milena.version 3. Upgrade all nodes, then raise milena.version with \
-             kafka-features.sh.",
         );
     }
     let policy = effective("cleanup.policy", topic, layers);

@@ -6,7 +6,6 @@ use bytes::BytesMut;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::{CreatePartitionsRequest, DeleteTopicsRequest};
-use milena_metadata::image::MILENA_VERSION;
 use milena_metadata::mirror::MirrorState::{self, Ending, Failed, Forced, Mirroring, Paused, Stopped, Stopping};
 use milena_metadata::mirror::{
     ChangeMirror, Finding, Join, MirrorChange, MirrorConfig, MirrorOutcome, MirroredPartition, NEXT_BATCH, Parting,
@@ -18,7 +17,6 @@ use milena_metadata::{MetadataImage, Operation, Record, Response};
 use uuid::Uuid;
 
 use crate::configs::{alter, map, resource};
-use crate::features::formatted;
 use crate::support::{Cluster, topic_name};
 use crate::topics::{create, fill_up, new_topic};
 
@@ -151,10 +149,7 @@ fn in_state(wanted: MirrorState) -> Cluster {
 }
 
 #[test]
-fn a_mirror_needs_the_level_a_name_and_another_cluster() {
-    let mut older = formatted(&[(MILENA_VERSION, 3)]);
-    refuses(&mut older, "old", creation("source"), ResponseError::UnsupportedVersion, "--feature milena.version=4");
-
+fn a_mirror_needs_a_name_and_another_cluster() {
     let cluster = &mut in_state(Mirroring);
     cluster.apply(&[Record::Cluster(ClusterRecord { cluster_id: "here".into(), founder: Uuid::nil() })]);
     let created =
@@ -443,19 +438,16 @@ fn recovered_metadata_copies_nothing_until_the_operator_decides() {
 #[test]
 fn a_copy_keeps_a_validation_that_the_cluster_lacks_and_is_not_cut_over() {
     const SWITCH: &str = "confluent.value.schema.validation";
-    for (level, words) in [(8, "needs milena.version 9"), (9, "needs a schema registry")] {
-        let mut cluster = formatted(&[(MILENA_VERSION, level)]);
-        cluster.start_broker(1, 1, -1);
-        accepts(&mut cluster, "old", creation("source"));
-        let configs = BTreeMap::from([(SWITCH.to_owned(), "true".to_owned())]);
-        accepts(&mut cluster, "old", MirrorChange::Follow(vec![SourceTopic { configs, ..source("t", 1) }]));
-        assert_eq!(*cluster.image.configs.topic("t"), map(&[(SWITCH, "true")]));
+    let mut cluster = Cluster::with_brokers(1);
+    accepts(&mut cluster, "old", creation("source"));
+    let configs = BTreeMap::from([(SWITCH.to_owned(), "true".to_owned())]);
+    accepts(&mut cluster, "old", MirrorChange::Follow(vec![SourceTopic { configs, ..source("t", 1) }]));
+    assert_eq!(*cluster.image.configs.topic("t"), map(&[(SWITCH, "true")]));
 
-        for wanted in [Stopping, Forced].map(|state| set(&cluster, state)) {
-            refuses(&mut cluster, "old", wanted, ResponseError::PolicyViolation, words);
-        }
-        alter(&mut cluster, vec![resource(2, "t", &[(SWITCH, 1, None)])]);
-        step(&mut cluster, |cluster| set(cluster, Forced));
-        assert_eq!(alter(&mut cluster, vec![resource(2, "t", &[(SWITCH, 0, Some("true"))])])[0].0, 40);
+    for wanted in [Stopping, Forced].map(|state| set(&cluster, state)) {
+        refuses(&mut cluster, "old", wanted, ResponseError::PolicyViolation, "needs a schema registry");
     }
+    alter(&mut cluster, vec![resource(2, "t", &[(SWITCH, 1, None)])]);
+    step(&mut cluster, |cluster| set(cluster, Forced));
+    assert_eq!(alter(&mut cluster, vec![resource(2, "t", &[(SWITCH, 0, Some("true"))])])[0].0, 40);
 }

@@ -5,14 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_protocol::ResponseError;
 use milena_metadata::Response;
 use milena_metadata::decide::MutationQuotas;
-use milena_metadata::image::MILENA_VERSION;
 use milena_metadata::mirror::MirrorState::{Forced, Mirroring, Stopped, Stopping};
 use milena_metadata::mirror::{Finding, MirrorChange, Parting, RESTORE, RestoredTopic};
 use milena_metadata::quota::QuotaClient;
 use milena_metadata::recovery::{Origin, recover};
 use uuid::Uuid;
 
-use crate::features::formatted;
 use crate::mirrors::{accepts, change, creation, leaves_out, operation, refuses, report, set, source, state};
 use crate::security::one_mutation_a_second;
 use crate::support::Cluster;
@@ -80,10 +78,8 @@ fn only_the_configs_that_keep_records_are_required() {
 }
 
 #[test]
-fn a_restore_needs_level_8_and_a_bounded_number_of_partitions() {
+fn a_restore_needs_a_bounded_number_of_partitions() {
     let restore = |partitions| MirrorChange::Restore(RestoredTopic { partitions, ..topic() });
-    let mut older = formatted(&[(MILENA_VERSION, 7)]);
-    refuses(&mut older, RESTORE, restore(1), ResponseError::UnsupportedVersion, "milena.version=8");
     for partitions in [-1, 0, i32::MAX] {
         let error = ResponseError::InvalidPartitions;
         refuses(&mut Cluster::with_brokers(1), RESTORE, restore(partitions), error, "1 to 10000");

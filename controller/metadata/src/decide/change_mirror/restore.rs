@@ -13,7 +13,7 @@ use crate::decide::create_topics::{CLUSTER_METADATA_TOPIC, create_one};
 use crate::decide::mutation_quota::Allowance;
 use crate::decide::response::{ApiError, check_record_count, text};
 use crate::decide::{Context, MAX_RECORDS_PER_USER_OP};
-use crate::mirror::{MirrorChange, MirrorState, MirroredTopic, RESTORE, RESTORE_UPGRADE_FIRST, RestoredTopic};
+use crate::mirror::{MirrorChange, MirrorState, MirroredTopic, RESTORE, RestoredTopic};
 use crate::placement;
 use crate::record::{MirrorRecord, Record};
 use crate::topic_name::{abbreviated, is_internal};
@@ -34,9 +34,6 @@ pub(super) fn change(
     change: MirrorChange,
     allowance: &mut Allowance,
 ) -> Result<(), ApiError> {
-    if !context.image.features.allows_backups() {
-        return Err(ApiError::new(ResponseError::UnsupportedVersion, RESTORE_UPGRADE_FIRST));
-    }
     match change {
         MirrorChange::Restore(topic) => create(context, draft, &topic, allowance),
         MirrorChange::SetState { topics, state: state @ MirrorState::Forced, .. } => {
