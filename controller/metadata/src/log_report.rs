@@ -3,8 +3,7 @@
 //! A log does not change while its partition has no leader. A report therefore stays valid until the leader epoch or
 //! the broker epoch changes.
 //!
-//! The reports are sent in a tagged field of an AssignReplicasToDirs request without directories. A controller of an
-//! older release ignores that request.
+//! The reports are sent in a tagged field of an AssignReplicasToDirs request without directories.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{AssignReplicasToDirsRequest, BrokerId};
@@ -15,9 +14,9 @@ use crate::image::MetadataImage;
 
 /// The tag of the reports. Kafka has no such field.
 const TAG: i32 = 0x4D4C;
-/// The tag of their high watermarks, in the same order. Release 0.6.0 sends none.
+/// The tag of their high watermarks, in the same order.
 const TAG_OF_HIGH_WATERMARKS: i32 = TAG + 1;
-/// The tag of their [`Trust`]. Release 0.7.0 sends none.
+/// The tag of their [`Trust`], in the same order.
 const TAG_OF_TRUST: i32 = TAG + 2;
 /// Maximum leader epochs in one report.
 const EPOCHS_MAX: usize = 8;
@@ -65,7 +64,7 @@ pub enum Loss {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogTail {
     end_offset: Offset,
-    /// The replica's last known high watermark; 0 if the report has none.
+    /// The replica's last known high watermark.
     high_watermark: Offset,
     /// The last leader epochs with their start offsets, newest first. Only an empty log has an epoch that starts at its end.
     epochs: Vec<(LeaderEpoch, Offset)>,
@@ -146,14 +145,8 @@ impl LogReport {
         let field = |tag| request.unknown_tagged_fields.get(&tag).cloned().unwrap_or_default();
         let (mut high_watermarks, mut trust) = (field(TAG_OF_HIGH_WATERMARKS), field(TAG_OF_TRUST));
         Some(std::iter::from_fn(move || {
-            let mut report = LogReport::decode(&mut bytes)?;
-            report.tail.high_watermark = high_watermarks.try_get_i64().unwrap_or(0);
-            report.trust = match trust.try_get_u8() {
-                Ok(1) => Trust::Intact,
-                Ok(2) => Trust::Synced,
-                _ => Trust::Doubtful,
-            };
-            Some(report)
+            let trust = *[Trust::Doubtful, Trust::Intact, Trust::Synced].get(usize::from(trust.try_get_u8().ok()?))?;
+            LogReport::decode(&mut bytes, high_watermarks.try_get_i64().ok()?, trust)
         }))
     }
 
@@ -175,7 +168,7 @@ impl LogReport {
         }
     }
 
-    fn decode(bytes: &mut Bytes) -> Option<LogReport> {
+    fn decode(bytes: &mut Bytes, high_watermark: Offset, trust: Trust) -> Option<LogReport> {
         let topic_id = Uuid::from_u128(bytes.try_get_u128().ok()?);
         let (partition_id, leader_epoch) = (bytes.try_get_i32().ok()?, bytes.try_get_i32().ok()?);
         let loss = *[None, Some(Loss::Log), Some(Loss::LogDir), Some(Loss::Metadata)]
@@ -183,8 +176,8 @@ impl LogReport {
         let end_offset = bytes.try_get_i64().ok()?;
         let count = bytes.try_get_u8().ok()?;
         let epochs = (0..count).map(|_| Some((bytes.try_get_i32().ok()?, bytes.try_get_i64().ok()?)));
-        let tail = LogTail { end_offset, high_watermark: 0, epochs: epochs.collect::<Option<_>>()? };
-        Some(LogReport { topic_id, partition_id, leader_epoch, loss, tail, trust: Trust::Doubtful })
+        let tail = LogTail { end_offset, high_watermark, epochs: epochs.collect::<Option<_>>()? };
+        Some(LogReport { topic_id, partition_id, leader_epoch, loss, tail, trust })
     }
 
     /// Whether the report of this incarnation of a broker still describes one of its replicas.
@@ -262,7 +255,7 @@ mod tests {
 
         #[test]
         fn any_bytes_are_read_without_panic(bytes: Vec<u8>) {
-            _ = LogReport::decode(&mut bytes.into());
+            _ = LogReport::decode(&mut bytes.into(), 0, Trust::Intact);
         }
     }
 }

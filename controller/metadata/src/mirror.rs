@@ -108,7 +108,7 @@ pub struct MirroredPartition {
     pub own_from: Option<i64>,
     /// `own_from` holds only for a log whose batch before that offset has this checksum.
     pub shared_crc: Option<u32>,
-    /// Where and when the cutover has ended the copy. An older broker or controller does not store this.
+    /// Where and when the cutover has ended the copy. Older records of a stop lack it.
     pub parting: Option<Parting>,
 }
 

@@ -1,6 +1,6 @@
 //! A [`ChangeMirror`] as bytes, for a node that forwards it to the active controller. It shares its fields with the records.
 //!
-//! The details of joins and reports follow their lists, so that an older node can ignore them or leave them out.
+//! The details of joins and reports follow their lists.
 
 use bytes::BytesMut;
 use milena_protocol::wire::{Encoding, Reader, WireError, Writer};
@@ -32,11 +32,9 @@ impl ChangeMirror {
                 encode_rules(writer, rules);
             }
             MirrorChange::Follow(topics) => {
-                // An older controller must refuse a divergence, which it would take for a join.
-                let joins = || topics.iter().filter_map(|topic| topic.joins.as_ref());
-                writer.int8(if joins().any(|join| join.divergence.is_some()) { 10 } else { 4 });
+                writer.int8(4);
                 writer.array(topics, encode_topic);
-                for join in joins() {
+                for join in topics.iter().filter_map(|topic| topic.joins.as_ref()) {
                     encode_join_details(writer, join);
                 }
             }
@@ -99,12 +97,11 @@ impl ChangeMirror {
             }
             2 => MirrorChange::Delete,
             3 => MirrorChange::AddRules(decode_rules(reader)?),
+            // A node of the previous release sends 10 if a join has a divergence.
             4 | 10 => {
                 let mut topics = reader.array(23, decode_topic)?;
-                if reader.remaining() > 0 {
-                    for join in topics.iter_mut().filter_map(|topic| topic.joins.as_mut()) {
-                        decode_join_details(reader, join)?;
-                    }
+                for join in topics.iter_mut().filter_map(|topic| topic.joins.as_mut()) {
+                    decode_join_details(reader, join)?;
                 }
                 MirrorChange::Follow(topics)
             }
@@ -119,8 +116,7 @@ impl ChangeMirror {
                 let (broker_id, broker_epoch) = (reader.int32()?, reader.int64()?);
                 let reports: Option<Vec<_>> = reader.array(25, decode_report)?.into_iter().collect();
                 let mut reports = reports.ok_or(RecordError::InvalidField("kind of report"))?;
-                let has_details = reader.remaining() > 0;
-                for report in reports.iter_mut().filter(|_| has_details) {
+                for report in &mut reports {
                     match &mut report.finding {
                         Finding::Joined => {}
                         Finding::Reached(_, tombstones_ms) => *tombstones_ms = decode_option(reader, Reader::int64)?,

@@ -418,12 +418,13 @@ fn a_failed_copy_shares_nothing_after_its_forced_stop() {
 }
 
 #[test]
-fn a_report_of_format_4_has_no_details() {
-    let cluster = &mut in_state(Ending);
-    let request = |finding| ChangeMirror { mirror: "old".into(), change: report(cluster, 0, finding) };
-    let (older, mut bytes) = (request(Finding::Ended(5, None)), BytesMut::new());
-    older.encode(&mut bytes);
-    assert_eq!(ChangeMirror::decode(&bytes[..bytes.len() - 1]), Ok(older));
+fn a_join_is_also_read_as_the_kind_10() {
+    let request = ChangeMirror { mirror: "old".into(), change: MirrorChange::Follow(vec![joining(Uuid::max(), &[1])]) };
+    let mut bytes = BytesMut::new();
+    request.encode(&mut bytes);
+    // The kind follows the mirror's name and its length.
+    assert_eq!(std::mem::replace(&mut bytes[4], 10), 4);
+    assert_eq!(ChangeMirror::decode(&bytes), Ok(request));
 }
 
 #[test]
