@@ -52,16 +52,19 @@ impl Reassignment {
         Reassignment { replicas, adding, removing }
     }
 
-    /// Returns the original replicas, their ISR, and whether the cancellation is unclean. It is unclean if no original replica
-    /// is in sync: records may then be lost.
-    pub fn cancelled(partition: &PartitionRegistration) -> (Reassignment, Vec<i32>, bool) {
+    /// Whether no original replica is in sync, so that a cancellation may lose records.
+    pub fn is_cancellation_unclean(partition: &PartitionRegistration) -> bool {
+        partition.isr.iter().all(|replica| partition.adding_replicas.contains(replica))
+    }
+
+    /// Returns the original replicas and their ISR. After an unclean cancellation, the first replica counts as in sync.
+    pub fn cancelled(partition: &PartitionRegistration) -> (Reassignment, Vec<i32>) {
         let replicas = without(&partition.replicas, &partition.adding_replicas);
         let mut isr = without(&partition.isr, &partition.adding_replicas);
-        let is_unclean = isr.is_empty();
-        if is_unclean {
+        if isr.is_empty() {
             isr.extend(replicas.first());
         }
-        (Reassignment { replicas, adding: Vec::new(), removing: Vec::new() }, isr, is_unclean)
+        (Reassignment { replicas, adding: Vec::new(), removing: Vec::new() }, isr)
     }
 
     /// Returns the number of replicas after the reassignment.

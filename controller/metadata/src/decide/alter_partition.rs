@@ -15,11 +15,11 @@ use kafka_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, Br
 use uuid::Uuid;
 
 use crate::image::{MetadataImage, PartitionRegistration};
-use crate::partition_change::{Election, PartitionChange};
+use crate::partition_change::Event;
 use crate::record::{LEADER_RECOVERED, LEADER_RECOVERING, NO_LEADER_CHANGE, Record};
 
 use super::broker_heartbeat::current_registration;
-use super::leadership::{is_directory_online, may_lead, min_isr, unclean_leader_election_enabled};
+use super::leadership::{self, is_directory_online};
 use super::{Context, Decision, Response};
 
 /// The tag of a partition with the newest leader epoch of the leader's log; Kafka has no such field.
@@ -89,16 +89,11 @@ fn alter(
         return Ok(raised);
     }
 
-    let acceptable = |replica: i32| may_lead(image, partition, replica);
-    let min_isr = min_isr(context, topic);
-    let mut change =
-        PartitionChange::new(partition, topic_id, wanted.partition_index, &acceptable, min_isr, &image.features);
-    if unclean_leader_election_enabled(context, topic) {
-        change.election = Election::Unclean;
-    }
-    change.target_isr = isr.iter().map(|replica| replica.broker_id.0).collect();
-    change.target_leader_recovery_state = wanted.leader_recovery_state;
-    let Some(record) = change.build() else { return Ok(PartitionRegistration::clone(partition)) };
+    let isr: Vec<i32> = isr.iter().map(|replica| replica.broker_id.0).collect();
+    let event = Event::IsrRequested { isr: &isr, leader_recovery_state: wanted.leader_recovery_state };
+    let Some(record) = leadership::change(context, topic, wanted.partition_index, partition, event) else {
+        return Ok(PartitionRegistration::clone(partition));
+    };
 
     let changed = partition.merge(&record);
     let deposes_the_leader = record.leader != NO_LEADER_CHANGE && record.leader != leader;

@@ -10,12 +10,12 @@ use kafka_protocol::messages::alter_partition_reassignments_response::{
 };
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
-use crate::partition_change::{Election, PartitionChange};
+use crate::partition_change::{Event, Fallback};
 use crate::placement::default_directory;
 use crate::reassignment::Reassignment;
 use crate::record::Record;
 
-use super::leadership::{may_lead, min_isr, unclean_leader_election_enabled};
+use super::leadership::{change_with_fallback, unclean_leader_election_enabled};
 use super::new_partitions::check_assignment;
 use super::response::ApiError;
 use super::{Context, Decision, Response};
@@ -56,15 +56,14 @@ fn reassign(
     let partition = topic.partitions.get(&index);
     let partition = partition.ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
 
-    let acceptable = |replica: i32| may_lead(image, partition, replica);
-    let mut change =
-        PartitionChange::new(partition, topic.id, index, &acceptable, min_isr(context, topic), &image.features);
-    if let Some(replicas) = &wanted.replicas {
+    // A reassignment elects no leader by the replicas' logs.
+    let change = |event: Event<'_>| change_with_fallback(context, topic, index, partition, event, Fallback::default());
+    let record = if let Some(replicas) = &wanted.replicas {
         let replicas = check_assignment(image, replicas, &partition.replicas, None)?;
         if !may_change_factor {
             check_factor(Reassignment::of(partition).final_count(), &replicas)?;
         }
-        change.target = Reassignment::to(partition, &replicas);
+        change(Event::ReassignmentRequested(&replicas))
     } else {
         if !partition.is_reassigning() {
             return Err(ApiError::new(
@@ -72,21 +71,16 @@ fn reassign(
                 "No partition reassignment is in progress.",
             ));
         }
-        let (target, isr, is_unclean) = Reassignment::cancelled(partition);
-        if is_unclean {
-            if !unclean_leader_election_enabled(context, topic) {
-                let message = format!(
-                    "Unable to revert partition assignment for {name}:{index} because it would require an unclean leader election."
-                );
-                return Err(ApiError::new(ResponseError::InvalidReplicaAssignment, message));
-            }
-            change.election = Election::Unclean;
+        if Reassignment::is_cancellation_unclean(partition) && !unclean_leader_election_enabled(context, topic) {
+            let message = format!(
+                "Unable to revert partition assignment for {name}:{index} because it would require an unclean leader election."
+            );
+            return Err(ApiError::new(ResponseError::InvalidReplicaAssignment, message));
         }
-        change.target = target;
-        change.target_isr = isr;
-    }
+        change(Event::ReassignmentCancelled)
+    };
 
-    if let Some(mut record) = change.build() {
+    if let Some(mut record) = record {
         // A new replica gets its broker's only log dir. A broker with several assigns one later.
         let directory = |id: &i32| partition.directory(*id).unwrap_or_else(|| default_directory(&image.brokers, *id));
         record.directories = record.replicas.as_ref().map(|replicas| replicas.iter().map(directory).collect());

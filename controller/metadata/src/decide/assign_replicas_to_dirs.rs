@@ -14,15 +14,14 @@ use kafka_protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, 
 use kafka_protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 use uuid::Uuid;
 
-use crate::image::{BrokerRegistration, PartitionRegistration, TopicImage};
-use crate::integrity::{IntegrityReport, cover};
+use crate::image::{BrokerRegistration, PartitionRegistration};
+use crate::integrity::IntegrityReport;
 use crate::log_report::LogReport;
-use crate::partition_change::Election;
-use crate::reassignment::without;
+use crate::partition_change::Event;
 use crate::record::{PartitionChangeRecord, Record};
 
 use super::broker_heartbeat::current_registration;
-use super::leadership::{self, unclean_leader_election_enabled};
+use super::leadership;
 use super::{Context, Decision, Response};
 
 pub(super) fn decide(context: &Context<'_>, request: &AssignReplicasToDirsRequest) -> Decision {
@@ -88,35 +87,13 @@ fn assign(
     let elected = if is_online && partition.has_leader() {
         None
     } else {
-        let lost = if is_online { None } else { Some(broker.id) };
-        elect(context, topic, index, &assigned, lost)
+        let event = if is_online { Event::ReplicaReturned } else { Event::DirectoryOffline(broker.id) };
+        leadership::change(context, topic, index, &assigned, event)
     };
 
     let mut record = elected.unwrap_or_else(|| PartitionChangeRecord::new(topic_id, index));
     record.directories.get_or_insert(assigned.directories);
     Ok(Some(record))
-}
-
-/// Updates the ISR and the leader of a partition whose directories have changed. `lost` is a replica whose directory is
-/// offline.
-fn elect(
-    context: &Context<'_>,
-    topic: &TopicImage,
-    index: i32,
-    partition: &PartitionRegistration,
-    lost: Option<i32>,
-) -> Option<PartitionChangeRecord> {
-    leadership::elect(context, topic, index, partition, |change, _| {
-        if unclean_leader_election_enabled(context, topic) {
-            change.election = Election::Unclean;
-        }
-        if let Some(lost) = lost {
-            change.target_isr.retain(|replica| *replica != lost);
-            // Its log may lack records that another replica has, even after the directory is online again.
-            let has_others = partition.isr.iter().chain(&partition.elr).any(|replica| *replica != lost);
-            change.unclean_shutdown_replica = has_others.then_some(lost);
-        }
-    })
 }
 
 /// Handles a log report. A replica that has lost records is no longer in sync or eligible. The last report of a
@@ -131,32 +108,13 @@ fn on_report(context: &Context<'_>, broker: &BrokerRegistration, report: &LogRep
         return None;
     }
 
-    leadership::elect(context, topic, report.partition_id, partition, |change, _| {
-        if report.loss.is_some() && partition.replicas.len() > 1 {
-            change.target_isr.retain(|replica| *replica != broker.id);
-            change.unclean_shutdown_replica = Some(broker.id);
-            change.replica_with_loss = Some(broker.id);
-        }
-    })
+    let event = if report.loss.is_some() { Event::LossReported(broker.id) } else { Event::LogReported };
+    leadership::change(context, topic, report.partition_id, partition, event)
 }
 
 /// Records the defects that a broker reports for its replica. A complete replica replaces an incomplete leader.
 fn on_integrity(context: &Context<'_>, broker: i32, report: &IntegrityReport) -> Option<PartitionChangeRecord> {
     let topic = context.image.topics.by_id(report.topic_id)?;
     let partition = topic.partitions.get(&report.partition_id).filter(|it| it.replicas.contains(&broker))?;
-
-    let mut integrity = partition.integrity.clone();
-    if !integrity.has_recorded(&report.lost) {
-        integrity.lost = cover(&integrity.lost, &report.lost);
-        integrity.loss_epoch = Some(partition.leader_epoch + 1);
-        integrity.pass_over(&without(&partition.replicas, &[&partition.isr[..], &[broker]].concat()));
-    }
-
-    integrity.incomplete.retain(|id| *id != broker);
-    if !report.is_complete {
-        integrity.incomplete.push(broker);
-    }
-    integrity.incomplete.sort_unstable();
-
-    leadership::elect(context, topic, report.partition_id, partition, |change, _| change.integrity = Some(integrity))
+    leadership::change(context, topic, report.partition_id, partition, Event::IntegrityReported(broker, report))
 }

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicN
 use kafka_protocol::protocol::StrBytes;
 use milena_protocol::TopicIdPartition;
 
-use crate::partition_change::Election;
+use crate::partition_change::{Election, Event};
 use crate::planned_election::PlannedElection;
 use crate::record::Record;
 
@@ -55,7 +55,7 @@ pub(super) fn elect_unclean(context: &Context<'_>) -> Decision {
     for topic in context.image.topics.iter().filter(|topic| unclean_leader_election_enabled(context, topic)) {
         for (index, partition) in topic.partitions.iter().filter(|(_, partition)| !partition.has_leader()) {
             let elected =
-                leadership::elect(context, topic, *index, partition, |change, _| change.election = Election::Unclean);
+                leadership::change(context, topic, *index, partition, Event::ElectionRequested(Election::Unclean));
             records.extend(elected.map(Record::PartitionChange));
         }
     }
@@ -150,17 +150,18 @@ fn elect(
         return Err(ApiError::new(ResponseError::FencedLeaderEpoch, message));
     }
 
-    let elected = leadership::elect(context, topic, partition_id, partition, |change, candidates| {
-        change.election = election;
-        // Only this request of an operator may elect a replica without a log while another may have records.
-        change.fallback.unclean = change.fallback.unclean.or_else(|| candidates.without_log());
-        if let Some(PlannedElection { leader, .. }) = plan
-            && ((change.is_acceptable_leader)(leader) || candidates.without_log() == Some(leader))
-        {
-            change.fallback.unclean = Some(leader);
-        }
-    });
-    match elected {
+    // Only this request of an operator may elect a replica without a log while another may have records.
+    let candidates = leadership::candidates(context, topic, partition_id, partition);
+    let mut fallback = candidates.fallback();
+    fallback.unclean = fallback.unclean.or_else(|| candidates.without_log());
+    if let Some(PlannedElection { leader, .. }) = plan
+        && (leadership::may_lead(context.image, partition, leader) || candidates.without_log() == Some(leader))
+    {
+        fallback.unclean = Some(leader);
+    }
+
+    let event = Event::ElectionRequested(election);
+    match leadership::change_with_fallback(context, topic, partition_id, partition, event, fallback) {
         Some(record) if plan.is_some_and(|plan| plan.leader != record.leader) => {
             Err(ApiError::new(ResponseError::EligibleLeadersNotAvailable, "The planned leader is not available."))
         }

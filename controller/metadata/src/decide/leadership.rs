@@ -6,7 +6,7 @@ use std::slice;
 use milena_protocol::TopicIdPartition;
 
 use crate::image::{MetadataImage, PartitionRegistration, TopicImage};
-use crate::partition_change::{Election, PartitionChange};
+use crate::partition_change::{Conditions, Event, Fallback, partition_change};
 use crate::record::{PartitionChangeRecord, Record};
 use crate::topic_config;
 
@@ -24,7 +24,16 @@ pub(super) enum BrokerEvent<'a> {
     StoppedUncleanly(i32),
 }
 
-impl BrokerEvent<'_> {
+impl<'a> BrokerEvent<'a> {
+    /// The event of each partition that this one concerns.
+    fn of_partition(self) -> Event<'a> {
+        match self {
+            BrokerEvent::Leave(ids) => Event::BrokersLeft(ids),
+            BrokerEvent::Returns(_) => Event::ReplicaReturned,
+            BrokerEvent::StoppedUncleanly(id) => Event::UncleanShutdown(id),
+        }
+    }
+
     fn brokers(&self) -> &[i32] {
         match self {
             BrokerEvent::Leave(ids) => ids,
@@ -72,52 +81,64 @@ pub(super) fn partition_changes_where(
         }
 
         let min_isr = min_isr(context, topic);
-        let unclean_allowed = unclean_leader_election_enabled(context, topic);
-        for (partition_id, partition) in concerned {
-            let acceptable = |replica: i32| is_active(replica) && is_directory_online(image, partition, replica);
-            let mut change =
-                PartitionChange::new(partition, topic.id, partition_id, &acceptable, min_isr, &image.features);
-            change.fallback =
-                Candidates::of(context, TopicIdPartition::new(topic.id, partition_id), partition, &is_active)
-                    .fallback();
-
-            if unclean_allowed {
-                change.election = Election::Unclean;
-            }
-            if !returns {
-                change.target_isr.retain(|replica| !event.brokers().contains(replica));
-            }
-            // Without eligible leader replicas, only log reports can give a leader to a partition with an empty ISR.
-            if let BrokerEvent::StoppedUncleanly(id) = event
-                && (image.features.elr_enabled() || partition.replicas.len() > 1)
-            {
-                change.unclean_shutdown_replica = Some(id);
-            }
-
-            records.extend(change.build().map(Record::PartitionChange));
+        let unclean_election_enabled = unclean_leader_election_enabled(context, topic);
+        for (index, partition) in concerned {
+            let id = TopicIdPartition::new(topic.id, index);
+            let conditions = Conditions {
+                is_acceptable_leader: &|replica| is_active(replica) && is_directory_online(image, partition, replica),
+                min_isr,
+                elr_enabled: image.features.elr_enabled(),
+                unclean_election_enabled,
+                fallback: Candidates::of(context, id, partition, &is_active).fallback(),
+            };
+            records.extend(
+                partition_change(id, partition, event.of_partition(), &conditions).map(Record::PartitionChange),
+            );
         }
     }
     records
 }
 
-/// Runs an election without a change of any broker's state. `adjust` can request more than an online leader.
-pub(super) fn elect(
+/// The change after an event that changes no broker's state. The replicas' log reports give the fallback leaders.
+pub(super) fn change(
     context: &Context<'_>,
     topic: &TopicImage,
     index: i32,
     partition: &PartitionRegistration,
-    adjust: impl FnOnce(&mut PartitionChange<'_>, &Candidates<'_>),
+    event: Event<'_>,
 ) -> Option<PartitionChangeRecord> {
-    let image = context.image;
-    let acceptable = |replica: i32| may_lead(image, partition, replica);
-    let min_isr = min_isr(context, topic);
-    let mut change = PartitionChange::new(partition, topic.id, index, &acceptable, min_isr, &image.features);
-    let candidates =
-        Candidates::of(context, TopicIdPartition::new(topic.id, index), partition, &|id| image.brokers.is_active(id));
-    change.fallback = candidates.fallback();
+    let fallback = candidates(context, topic, index, partition).fallback();
+    change_with_fallback(context, topic, index, partition, event, fallback)
+}
 
-    adjust(&mut change, &candidates);
-    change.build()
+/// As [`change`], with the caller's fallback leaders.
+pub(super) fn change_with_fallback(
+    context: &Context<'_>,
+    topic: &TopicImage,
+    index: i32,
+    partition: &PartitionRegistration,
+    event: Event<'_>,
+    fallback: Fallback,
+) -> Option<PartitionChangeRecord> {
+    let conditions = Conditions {
+        is_acceptable_leader: &|replica| may_lead(context.image, partition, replica),
+        min_isr: min_isr(context, topic),
+        elr_enabled: context.image.features.elr_enabled(),
+        unclean_election_enabled: unclean_leader_election_enabled(context, topic),
+        fallback,
+    };
+    partition_change(TopicIdPartition::new(topic.id, index), partition, event, &conditions)
+}
+
+/// The candidates of a partition while no broker's state changes.
+pub(super) fn candidates<'a>(
+    context: &Context<'a>,
+    topic: &TopicImage,
+    index: i32,
+    partition: &PartitionRegistration,
+) -> Candidates<'a> {
+    let is_active = |id| context.image.brokers.is_active(id);
+    Candidates::of(context, TopicIdPartition::new(topic.id, index), partition, &is_active)
 }
 
 /// Whether the broker is unfenced and not stopping, and the replica's directory is online.
@@ -132,7 +153,7 @@ pub(super) fn is_directory_online(image: &MetadataImage, partition: &PartitionRe
 }
 
 /// The topic's effective `min.insync.replicas`.
-pub(super) fn min_isr(context: &Context<'_>, topic: &TopicImage) -> usize {
+fn min_isr(context: &Context<'_>, topic: &TopicImage) -> usize {
     let own = context.image.configs.topic(&topic.name);
     let value = topic_config::effective("min.insync.replicas", own, &context.layers());
     value.and_then(|value| value.as_i64()).and_then(|value| usize::try_from(value).ok()).unwrap_or(1)

@@ -5,21 +5,39 @@ use kafka_protocol::messages::ElectLeadersRequest;
 use milena_metadata::decide::{LogReports, Response};
 use milena_metadata::image::ELIGIBLE_LEADER_REPLICAS_VERSION;
 use milena_metadata::log_report::Loss;
-use milena_metadata::partition_change::{Election, PartitionChange};
-use milena_metadata::record::{LEADER_RECOVERED, NO_LEADER};
+use milena_metadata::partition_change::{Conditions, Election, Event, Fallback, partition_change};
+use milena_metadata::record::{LEADER_RECOVERED, NO_LEADER, PartitionChangeRecord};
 use milena_metadata::{Operation, PartitionRegistration};
+use milena_protocol::TopicIdPartition;
 use uuid::Uuid;
 
 use crate::best_log::Outage;
+
+/// The change of a partition with eligible leader replicas, if only the brokers `running` may lead.
+pub(crate) fn change(
+    partition: &PartitionRegistration,
+    event: Event<'_>,
+    running: &[i32],
+    min_isr: usize,
+    fallback: Fallback,
+) -> Option<PartitionChangeRecord> {
+    let conditions = Conditions {
+        is_acceptable_leader: &|id| running.contains(&id),
+        min_isr,
+        elr_enabled: true,
+        unclean_election_enabled: false,
+        fallback,
+    };
+    partition_change(TopicIdPartition::new(Uuid::nil(), 0), partition, event, &conditions)
+}
 
 #[test]
 fn the_best_log_does_not_lead_while_an_absent_replica_is_in_sync_or_eligible() {
     let outage = Outage::with_replicas(&[1, 2], &[]);
     for (isr, elr, expected) in [(vec![], vec![1], None), (vec![1], vec![], None), (vec![], vec![], Some(2))] {
         let partition = PartitionRegistration { leader: NO_LEADER, isr, elr, ..outage.partition() };
-        let mut change = PartitionChange::new(&partition, Uuid::nil(), 0, &|id| id == 2, 2, &outage.0.image.features);
-        change.fallback.best = Some(2);
-        assert_eq!(change.build().map(|record| record.leader), expected, "{partition:?}");
+        let record = change(&partition, Event::LogReported, &[2], 2, Fallback { best: Some(2), ..Fallback::default() });
+        assert_eq!(record.map(|record| record.leader), expected, "{partition:?}");
     }
 }
 
@@ -28,9 +46,9 @@ fn a_replica_that_the_same_change_removes_is_not_elected() {
     let outage = Outage::with_replicas(&[1, 2], &[]);
     let partition =
         PartitionRegistration { leader: NO_LEADER, isr: vec![1], removing_replicas: vec![2], ..outage.partition() };
-    let mut change = PartitionChange::new(&partition, Uuid::nil(), 0, &|id| id == 2, 1, &outage.0.image.features);
-    (change.election, change.fallback.unclean) = (Election::Unclean, Some(2));
-    let after = partition.merge(&change.build().unwrap());
+    let fallback = Fallback { unclean: Some(2), ..Fallback::default() };
+    let record = change(&partition, Event::ElectionRequested(Election::Unclean), &[2], 1, fallback);
+    let after = partition.merge(&record.unwrap());
     assert_eq!((after.replicas, after.leader), (vec![1], NO_LEADER));
 }
 

@@ -5,13 +5,13 @@ use std::ops::Range;
 use kafka_protocol::messages::ElectLeadersRequest;
 use milena_metadata::image::ELIGIBLE_LEADER_REPLICAS_VERSION;
 use milena_metadata::integrity::{IntegrityReport, PartitionIntegrity};
-use milena_metadata::partition_change::{Election, PartitionChange};
+use milena_metadata::partition_change::{Election, Event, Fallback};
 use milena_metadata::record::{NO_LEADER, decode_all, encode_all};
 use milena_metadata::{MetadataImage, Operation, PartitionRegistration};
-use uuid::Uuid;
 
 use crate::alter_partition::{alter_partition_request, wanted};
 use crate::best_log::Outage;
+use crate::elections::change;
 use crate::reassignments::reassign;
 
 /// A healthy partition on brokers 1 to 3, with and without eligible leader replicas.
@@ -57,10 +57,8 @@ impl Outage {
 fn no_clean_election_chooses_an_incomplete_replica_while_a_complete_one_can_lead() {
     let outage = Outage::with_replicas(&[1, 2, 3], &[]);
     let check = |partition: &PartitionRegistration, running: &[i32], election| {
-        let is_running = |id| running.contains(&id);
-        let mut change = PartitionChange::new(partition, Uuid::nil(), 0, &is_running, 3, &outage.0.image.features);
-        change.election = election;
-        let after = change.build().map_or_else(|| partition.clone(), |record| partition.merge(&record));
+        let record = change(partition, Event::ElectionRequested(election), running, 3, Fallback::default());
+        let after = record.map_or_else(|| partition.clone(), |record| partition.merge(&record));
 
         let able: Vec<i32> = running.iter().copied().filter(|id| partition.is_electable(*id)).collect();
         let complete: Vec<i32> =

@@ -1,7 +1,7 @@
 //! Several replicas: placement, and who is in sync, eligible and leading as brokers come and go.
 
 use kafka_protocol::messages::create_topics_request::CreatableTopicConfig;
-use milena_metadata::partition_change::PartitionChange;
+use milena_metadata::partition_change::{Event, Fallback};
 use milena_metadata::placement::{PlacementError, place};
 use milena_metadata::record::{NO_LEADER, RegisterBrokerRecord};
 use milena_metadata::{MetadataImage, Operation, Record};
@@ -9,6 +9,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use uuid::Uuid;
 
+use crate::elections::change;
 use crate::support::{Cluster, directory, text};
 use crate::topics::{create, new_topic};
 
@@ -189,21 +190,17 @@ fn an_eligible_replica_does_not_lead_while_another_is_in_sync() {
 /// was noted only when the ISR became empty. After a crash of that broker no replica could be elected.
 #[test]
 fn the_last_known_leader_is_noted_when_the_partition_becomes_leaderless() {
-    let mut three = Three::new();
-    let a = three.replicas()[0];
-    let topic = three.cluster.topic("t");
-    let (nobody, features) = (|_| false, three.cluster.image.features.clone());
-    let record = PartitionChange::new(&topic.partitions[&0], topic.id, 0, &nobody, 2, &features).build().unwrap();
+    let three = Three::new();
+    let replicas = three.replicas();
+    let a = replicas[0];
+    let partition = &three.cluster.topic("t").partitions[&0];
+    let record = change(partition, Event::ReplicaReturned, &[], 2, Fallback::default()).unwrap();
     assert_eq!((record.leader, &record.isr, &record.last_known_elr), (NO_LEADER, &None, &Some(vec![a])));
 
     // The note stays until the partition has a leader again.
-    three.cluster.apply(&[Record::PartitionChange(record)]);
-    let topic = three.cluster.topic("t");
-    let mut change = PartitionChange::new(&topic.partitions[&0], topic.id, 0, &nobody, 2, &features);
-    change.target_isr = vec![];
-    let record = change.build().unwrap();
+    let partition = partition.merge(&record);
+    let record = change(&partition, Event::BrokersLeft(&replicas), &[], 2, Fallback::default()).unwrap();
     assert_eq!((&record.isr, &record.last_known_elr), (&Some(vec![]), &None));
-    let everybody = |_| true;
-    let record = PartitionChange::new(&topic.partitions[&0], topic.id, 0, &everybody, 2, &features).build().unwrap();
+    let record = change(&partition, Event::ReplicaReturned, &replicas, 2, Fallback::default()).unwrap();
     assert_eq!((record.leader, &record.last_known_elr), (a, &Some(vec![])));
 }
