@@ -6,7 +6,6 @@ use imbl::OrdMap;
 use uuid::Uuid;
 
 use super::PartitionRegistration;
-use super::features::LOG_REPORTS;
 use crate::record::{BrokerEndpoint, BrokerFeature, Record, RegisterBrokerRecord};
 use crate::{LOST_DIRECTORY, MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY};
 
@@ -61,11 +60,6 @@ impl BrokerRegistration {
     /// Whether its release knows a feature.
     pub fn has_feature(&self, name: &str) -> bool {
         self.features.iter().any(|feature| &*feature.name == name)
-    }
-
-    /// Whether its release reports its logs for elections.
-    pub fn reports_logs(&self) -> bool {
-        self.has_feature(LOG_REPORTS)
     }
 
     /// Whether it may lead: neither fenced nor stopping.
