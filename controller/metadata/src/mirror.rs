@@ -8,12 +8,6 @@ use uuid::Uuid;
 /// The reason in [`MirrorOutcome::refused`] for items that did not fit into one operation. Repeating the change
 /// continues with them.
 pub const NEXT_BATCH: &str = "It did not fit into one change of the metadata, and follows with the next.";
-/// Why every change of a mirror is refused below `milena.version` 4.
-pub const UPGRADE_FIRST: &str = "Mirrors need milena.version 4. Upgrade all nodes, then run \
-    \"kafka-features.sh --bootstrap-server HOST:PORT upgrade --feature milena.version=4\".";
-/// Why a restore is refused below `milena.version` 8.
-pub const RESTORE_UPGRADE_FIRST: &str = "A restore needs milena.version 8. Upgrade all nodes, then run \
-    \"kafka-features.sh --bootstrap-server HOST:PORT upgrade --feature milena.version=8\".";
 /// The key of a mirror that allows a cutover although it ends the schema validation of a topic.
 pub const VALIDATION_FORCE: &str = "mirror.schema.validation.force";
 /// The advice for a cutover that is refused because of schema validation.
