@@ -2,11 +2,12 @@
 
 mod member;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use milena_metadata::authorizer::Authorizer;
 use milena_metadata::kraft::Purpose;
+use milena_metadata::upgrade::{self, MILENA_VERSION_MIN};
 use milena_metadata::{Call, MetadataImage, Sender};
 use milena_net::listener::ListenerError;
 use milena_storage::{disk::Disk, env::Env};
@@ -25,12 +26,20 @@ use crate::{
     },
     node::NodeId,
     past::{history::CONTRADICTED, starts::OLDER_COPY},
-    peers::message::{Request as PeerRequest, Response as PeerResponse},
+    peers::{
+        message::{Request as PeerRequest, Response as PeerResponse},
+        older_nodes,
+    },
     raft::OpenError,
     statistics::Statistics,
     submit::{SubmitError, Submitted},
 };
 use member::Member;
+
+/// An error names the older nodes that have greeted this one within this time.
+const OLDER_NODES_WINDOW: Duration = Duration::from_secs(10);
+/// How long the explanation of an error waits for the active controller.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a controller did not start. The disk is unchanged, except that a torn tail may have been truncated.
 #[derive(Debug, thiserror::Error)]
@@ -201,6 +210,43 @@ impl Controller {
     /// Cancel-safe.
     pub async fn contradicted(&self) {
         self.as_member().await.peers.history.contradicted().await;
+    }
+
+    /// Waits until this node has metadata at a level of `milena.version` at which it may open logs. Cancel-safe.
+    pub async fn upgraded(&self) -> Result<(), SubmitError> {
+        let mut applied = self.published.applied();
+        while upgrade::is_pending(&self.image()) {
+            tokio::select! {
+                // The sender lives as long as this handle.
+                _ = applied.changed() => {}
+                _ = async { self.as_member().await.node.failed().await } => return Err(SubmitError::Stopped),
+            }
+        }
+        Ok(())
+    }
+
+    /// Why [`Controller::upgraded`] does not return, with the remedy. `None` if only a quorum or its metadata is missing.
+    pub async fn upgrade_obstacle(&self) -> Option<String> {
+        let image = self.image();
+        if !upgrade::is_pending(&image) {
+            return None;
+        }
+        let older = self.member()?.peers.older_nodes.within(OLDER_NODES_WINDOW, Instant::now());
+        if !older.is_empty() {
+            return Some(older_nodes::explain(&older));
+        }
+        if image.features.metadata_version() == 0 {
+            return None;
+        }
+
+        let leader = self.describe_quorum(Instant::now() + DESCRIBE_TIMEOUT).await?.leader?;
+        Some(format!(
+            "the cluster is at milena.version {}, and this release needs level {MILENA_VERSION_MIN}. The active \
+             controller {} has not raised it: that node runs an older release, or waits for the older nodes that its \
+             log names. Stop all nodes, and then start the new release on each of them",
+            image.features.milena_version(),
+            leader.id
+        ))
     }
 
     /// Why other controllers currently refuse this node.

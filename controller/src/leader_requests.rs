@@ -87,7 +87,6 @@ impl Leader {
             let change = VoterChange::Update { endpoints: peers.endpoints.clone(), kraft_versions: (STATIC, DYNAMIC) };
             let request = Request::ChangeVoter(VoterRequest { cluster_id: None, voter: peers.me, change });
             match self.call(&request, Instant::now() + REQUEST_TIMEOUT).await {
-                // Leaders of earlier releases refuse it.
                 Ok(Response::VoterChanged(_)) => told = epoch,
                 _ => sleep(RETRY_DELAY).await,
             }

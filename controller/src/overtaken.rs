@@ -28,7 +28,7 @@ pub(crate) fn set_term(term: u64, request: &mut AlterPartitionRequest) {
     request.unknown_tagged_fields.insert(TAG_OF_TERM, Bytes::copy_from_slice(&term.to_be_bytes()));
 }
 
-/// Whether the request was sent for another term. Older releases send no term.
+/// Whether the request was sent for another term. False for a request without a term.
 pub(crate) fn is_for_other_term(term: u64, request: &AlterPartitionRequest) -> bool {
     request.unknown_tagged_fields.get(&TAG_OF_TERM).is_some_and(|named| **named != term.to_be_bytes())
 }
@@ -74,6 +74,6 @@ mod tests {
         assert!(newest.has_overtaken(&request(5, 1)));
         assert!(!newest.has_overtaken(&request(9, 1)), "the broker has started again");
         assert!(newest.has_overtaken(&request(5, 3)));
-        assert!(!newest.has_overtaken(&AlterPartitionRequest::default()), "of an older release");
+        assert!(!newest.has_overtaken(&AlterPartitionRequest::default()), "without a number");
     }
 }

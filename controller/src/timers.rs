@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The shortest time between two heartbeats of the leader. Followers of release 0.1.0 stand for election after 600 ms.
+/// The shortest time between two heartbeats of the leader.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// A lower `controller.quorum.election.timeout.ms` would end before the next heartbeat.
 const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(150);

@@ -1,4 +1,4 @@
-//! The configuration keys that Kafka 4.4 added. An older Kafka ignores them, and so does Milena 0.6.0.
+//! The configuration keys that Kafka 4.4 added. An older Kafka ignores them.
 
 /// The keys of brokers, topics and groups. The broker's key for all groups has the prefix `group.`, and its key for all
 /// topics may have the prefix `log.`. A name that ends in `.` stands for all keys that begin with it.

@@ -29,6 +29,7 @@ pub mod recovery;
 pub mod scram;
 pub mod topic_config;
 mod topic_name;
+pub mod upgrade;
 
 use uuid::Uuid;
 

@@ -9,4 +9,5 @@ mod sessions;
 mod takeover;
 mod token_sweep;
 mod unclean_elections;
+mod upgrade;
 pub(crate) mod writer;

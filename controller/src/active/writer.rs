@@ -20,12 +20,13 @@ use bytes::Bytes;
 use milena_metadata::{
     MetadataImage, Operation, Record,
     decide::{
-        ControllerVersions, LogReports, MutationQuotas, common_levels, formatted_records, raise_min_isr,
+        ControllerVersions, LogReports, MutationQuotas, common_level, formatted_records, raise_min_isr,
         raises_kraft_version,
     },
     image::BrokerRegistration,
     mirror::{ChangeMirror, MirrorChange},
     record::{ClusterRecord, encode_all},
+    upgrade::{self, MILENA_VERSION_MIN},
 };
 use milena_protocol::kafka_uuid;
 use milena_storage::env::Env;
@@ -48,6 +49,7 @@ use crate::{
         takeover::{Released, Takeover},
         token_sweep::next_sweep,
         unclean_elections::{ElectionLog, next_unclean_election},
+        upgrade::ensure_level,
     },
     changes::Published,
     config::ControllerConfig,
@@ -179,7 +181,8 @@ impl Writer {
         let mut watch = self.node.watch();
 
         let records = self.initial_records();
-        if !records.is_empty() && self.propose(term, encode_all(&records).into()).await.is_err() {
+        let has_begun = records.is_empty() || self.propose(term, encode_all(&records).into()).await.is_ok();
+        if !(has_begun && ensure_level(&self.node, term, self.broker_session_timeout).await) {
             // No request can be decided before these records. This node may lead without reaching a majority.
             sleep(NO_QUORUM_DELAY).await;
             return ControlFlow::Continue(());
@@ -257,7 +260,8 @@ impl Writer {
         let image = self.published.image();
         let mut records = Vec::new();
         if image.features.metadata_version() == 0 {
-            let formatted = [self.bootstrap_records.clone(), common_levels(&self.controller_versions())].concat();
+            let mut formatted = self.bootstrap_records.clone();
+            formatted.extend(common_level(&self.controller_versions()));
             records = formatted_records(&self.static_config, &formatted);
         } else if let Some((value, raising)) = raise_min_isr(&image, &self.static_config) {
             tracing::warn!(
@@ -432,17 +436,8 @@ impl Writer {
     fn controller_versions(&self) -> Vec<ControllerVersions> {
         let members = self.node.members().0.voters.into_iter().chain(self.node.living_others());
         let others = members.map(|member| member.id).filter(|id| *id != self.node_id);
-        others.map(|node_id| self.versions_of(node_id)).collect()
-    }
-
-    fn versions_of(&self, node_id: i32) -> ControllerVersions {
-        let profile = self.peers.profiles.of(node_id);
-        ControllerVersions {
-            node_id,
-            supported: profile.as_ref().map(|profile| profile.levels),
-            lacks_share_groups: profile.as_ref().is_some_and(|profile| !profile.serves_share_groups),
-            lacks_kafka_4_4: profile.is_some_and(|profile| !profile.serves_kafka_4_4),
-        }
+        let supported = |node_id| self.peers.profiles.of(node_id).map(|profile| profile.levels);
+        others.map(|node_id| ControllerVersions { node_id, supported: supported(node_id) }).collect()
     }
 
     /// The record of a new cluster. Its id is the one that this node was given, or else a random one.
@@ -455,6 +450,7 @@ impl Writer {
     async fn write_batch(&mut self, term: u64, kraft_refusal: Option<String>) {
         let due = self.take_due(term).await;
         let applied = self.published.image();
+        assert!(!upgrade::is_pending(&applied), "no decision is made below milena.version {MILENA_VERSION_MIN}");
         let are_small = due.iter().all(|request| is_small(&request.operation, &applied));
 
         // These lists cost time for each member, and no small operation reads them.

@@ -175,7 +175,7 @@ impl Starts {
         (state.stage == Stage::Persisted).then_some(state.own)
     }
 
-    /// Records the start that another node reports, or refuses it as an older copy. An older release reports none.
+    /// Records the start that another node reports, or refuses it as an older copy.
     pub(crate) async fn heard(self: &Arc<Self>, node: NodeId, start: Option<Start>) -> Result<(), OlderCopy> {
         let Some(start) = start.filter(|_| node.directory_id != self.own_disk) else { return Ok(()) };
 

@@ -241,7 +241,7 @@ async fn serve_requests(
     handler: &impl RequestHandler,
 ) -> io::Result<Option<PeerStream>> {
     let (peer, mut responded_at) = (hello.as_welcome(), Instant::now());
-    while let Some(message) = next_message(&mut stream, peers, &peer).await? {
+    while let Some(message) = next_message(&mut stream, peers).await? {
         if !peers.may_talk_to(&peer) || caller.refusal(peers).is_some() {
             // The caller is an older copy or release, or its ACL was removed. It gets the reason when it reconnects.
             return Ok(None);
@@ -263,21 +263,15 @@ async fn serve_requests(
     Ok(None)
 }
 
-/// Receives the next message, and reports progress to `caller` while a slow one arrives. `None` when the caller has
-/// closed the connection.
-pub(super) async fn next_message(
-    stream: &mut PeerStream,
-    peers: &Peers,
-    caller: &Welcome,
-) -> io::Result<Option<Bytes>> {
+/// Receives the next message, and reports progress while a slow one arrives. `None` when the caller has closed the
+/// connection.
+pub(super) async fn next_message(stream: &mut PeerStream, peers: &Peers) -> io::Result<Option<Bytes>> {
     loop {
         if let Arrival::Whole(message) = stream.receive_or_part(MESSAGE_BYTES_MAX, REPORT_INTERVAL).await? {
             return Ok(message);
         }
         *peers.last_part.lock() = Some(Instant::now());
-        if caller.profile.reads_progress {
-            stream.send(&[]).await?;
-        }
+        stream.send(&[]).await?;
     }
 }
 
@@ -330,11 +324,7 @@ fn hello_rejection(peers: &Peers, hello: &Hello) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use milena_metadata::{
-        MetadataImage, Record,
-        image::MILENA_VERSION,
-        record::{ClusterRecord, FeatureLevelRecord},
-    };
+    use milena_metadata::{MetadataImage, Record, record::ClusterRecord};
     use uuid::Uuid;
 
     use super::*;
@@ -350,9 +340,11 @@ mod tests {
     fn strangers_are_refused_with_the_reason() {
         let mut config = ControllerConfig::new(1, Uuid::from_u128(1), Some("here".to_owned()), "/data");
         let peers = Peers::on_empty_disk(&config, published());
+        let profile = peers.profile.clone();
         let node = |id| NodeId { id, directory_id: Uuid::from_u128(9) };
         let hello = |from, to, cluster_id: Option<&str>| Hello {
             cluster_id: cluster_id.map(str::to_owned),
+            profile: profile.clone(),
             ..Hello::new(node(from), to)
         };
         assert_eq!(hello_rejection(&peers, &hello(2, 1, Some("here"))), None);
@@ -374,16 +366,6 @@ mod tests {
             hello_rejection(&peers, &founded_by(2)).unwrap().contains("separately"),
             "another cluster with the same id"
         );
-
-        let level = FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: 1 };
-        let image = MetadataImage::from_records(&[Record::FeatureLevel(level)], 1, 1);
-        let peers = Peers::on_empty_disk(&config, Arc::new(Published::new(Arc::new(image))));
-        assert!(
-            hello_rejection(&peers, &hello(2, 1, None))
-                .unwrap()
-                .contains("node 2 supports only the levels 0 to 0. Upgrade")
-        );
-        assert_eq!(hello_rejection(&peers, &Hello { profile: peers.profile.clone(), ..hello(2, 1, None) }), None);
 
         config.cluster_id = None;
         assert_eq!(

@@ -56,8 +56,8 @@ pub(crate) fn get_start(body: &mut Bytes) -> Option<Start> {
     Some(Start { life: body.try_get_u32().ok()?, number: body.try_get_u64().ok()?, id: get_uuid(body)? })
 }
 
-/// The trailing fields of a message, which an older release omits. A missing option then reads as `None`, and a missing
-/// flag as false.
+/// The trailing fields of a greeting. A missing option reads as `None`, and a missing flag as false. Releases with
+/// level 9 omit the last two fields. Older ones omit more, and must still get the reason for their refusal.
 pub(crate) fn rest(body: &mut Bytes) -> &mut Bytes {
     if body.is_empty() {
         *body = Bytes::from_static(&[0]);

@@ -39,12 +39,12 @@ pub(crate) struct Hello {
     pub(crate) to: i32,
     /// The start of a controller.
     pub(crate) start: Option<Start>,
-    /// The incarnation id of the caller's broker; `None` without a broker, and from an older release.
+    /// The incarnation id of the caller's broker; `None` without a broker.
     pub(crate) incarnation_id: Option<Uuid>,
-    /// The caller's member id in the quorum; `None` while it starts, and from an older release.
+    /// The caller's member id in the quorum; `None` while it starts.
     pub(crate) member: Option<NodeId>,
     pub(crate) profile: Profile,
-    /// The metadata log of a caller that is only a broker; None while it starts, and from an older release.
+    /// The metadata log of a caller that is only a broker; `None` while it starts.
     pub(crate) log_end: Option<LogEnd>,
 }
 
@@ -105,7 +105,7 @@ impl Hello {
             start,
             incarnation_id,
             member,
-            profile: Profile::UNKNOWN,
+            profile: Profile::default(),
             log_end: None,
         }
     }
@@ -241,9 +241,6 @@ mod tests {
             is_controller: true,
             voters: [1, 2].into(),
             endpoints,
-            reads_progress: true,
-            serves_share_groups: true,
-            serves_kafka_4_4: true,
             authorizer: Some(Arc::new(authorizer(["CN=a,O=b".to_owned()]))),
             sent_at: Some(1_800_000_000_000),
         };
@@ -265,32 +262,6 @@ mod tests {
                 assert_eq!(Welcome::decode(longer(Welcome::encode(&response))), Some(response));
             }
             assert_eq!(Hello::decode(longer(hello.encode())), Some(hello));
-        }
-    }
-
-    #[test]
-    fn greetings_of_earlier_releases_are_understood() {
-        // They end before the profile, or before one of the bytes that say "none" in front of it.
-        const PROFILE_BYTES: usize = 15;
-        let cut = |bytes: BytesMut, count: usize| Bytes::copy_from_slice(&bytes[..bytes.len() - count]);
-        let hello = Hello::new(NODE, 4);
-        // Or they end before the time, the authorizer, before one of the last flags, before the log, or before the flag in front of the log.
-        for count in 1..=6 {
-            assert_eq!(Hello::decode(cut(hello.encode(), count)), Some(hello.clone()));
-        }
-        for nones in 5..=8 {
-            assert_eq!(Hello::decode(cut(hello.encode(), PROFILE_BYTES + nones)), Some(hello.clone()));
-        }
-        let welcome = Ok(hello.as_welcome());
-        for count in 1..=4 {
-            assert_eq!(Welcome::decode(cut(Welcome::encode(&welcome), count)), Some(welcome.clone()));
-        }
-        for nones in 4..=5 {
-            assert_eq!(Welcome::decode(cut(Welcome::encode(&welcome), PROFILE_BYTES + nones)), Some(welcome.clone()));
-        }
-        let refusal = Err(HandshakeRejection::new("another cluster".to_owned()));
-        for count in [1, 2] {
-            assert_eq!(Welcome::decode(cut(Welcome::encode(&refusal), count)), Some(refusal.clone()));
         }
     }
 

@@ -82,6 +82,7 @@ mod tests {
 
     use milena_metadata::{
         MetadataImage, Record,
+        image::MILENA_VERSION_MAX,
         record::{BrokerEndpoint, RegisterBrokerRecord},
     };
     use milena_net::{
@@ -95,6 +96,7 @@ mod tests {
         answering::{RequestHandler, serve},
         greeting::{Standing, Welcome},
         message::{Request, Response, Role},
+        profile::Profile,
     };
     use crate::{changes::Published, config::ControllerConfig, node::NodeId};
 
@@ -122,7 +124,8 @@ mod tests {
 
     fn hello(id: i32, incarnation: Option<u128>) -> Hello {
         let from = NodeId { id, directory_id: Uuid::from_u128(9) };
-        Hello { incarnation_id: incarnation.map(Uuid::from_u128), ..Hello::new(from, 1) }
+        let profile = Profile { levels: (0, MILENA_VERSION_MAX), ..Profile::default() };
+        Hello { incarnation_id: incarnation.map(Uuid::from_u128), profile, ..Hello::new(from, 1) }
     }
 
     #[test]
@@ -133,7 +136,7 @@ mod tests {
         assert!(peers.duplicate_broker(&hello(4, Some(8))).unwrap().contains("broker 4 at there:9092"));
         assert_eq!(peers.duplicate_broker(&hello(4, Some(7))), None, "itself");
         assert_eq!(peers.duplicate_broker(&hello(5, Some(8))), None, "another node");
-        assert_eq!(peers.duplicate_broker(&hello(4, None)), None, "an older release says nothing");
+        assert_eq!(peers.duplicate_broker(&hello(4, None)), None, "a node without a broker");
         let [first, second] = connections;
         drop(first);
         assert!(peers.duplicate_broker(&hello(4, Some(8))).is_some());

@@ -17,6 +17,7 @@ pub(crate) mod link;
 mod log_limiter;
 pub(crate) mod message;
 mod observers;
+pub(crate) mod older_nodes;
 pub(crate) mod operation;
 pub(crate) mod pool;
 pub(crate) mod profile;
@@ -48,6 +49,7 @@ use crate::{
         log_limiter::LogLimiter,
         message::Role,
         observers::Observers,
+        older_nodes::OlderNodes,
         profile::{Profile, Profiles},
         raft_connections::RaftConnections,
         refusals::Refusals,
@@ -73,6 +75,7 @@ pub(crate) struct Peers {
     pub(crate) clock: OnceLock<Arc<dyn milena_storage::env::Clock>>,
     /// The releases and configurations of other nodes.
     pub(crate) profiles: Profiles,
+    pub(crate) older_nodes: OlderNodes,
     pub(crate) timers: Timers,
     /// Whether a port that refuses connections shows that a process has ended.
     pub(crate) trusts_refused_connections: bool,
@@ -123,6 +126,7 @@ impl Peers {
             profile: Profile::of(config),
             clock: OnceLock::new(),
             profiles: Profiles::default(),
+            older_nodes: OlderNodes::default(),
             timers: Timers::new(config.election_timeout, config.fetch_timeout),
             trusts_refused_connections: config.trusts_refused_connections,
             incarnation_id: config.incarnation_id,
@@ -209,11 +213,16 @@ impl Peers {
     }
 
     /// Why the peer with this greeting is incompatible with this node. The result may change while a connection is
-    /// open.
+    /// open. An older node of this cluster is remembered, because an upgrade must wait for it.
     fn incompatibility(&self, other: &Welcome) -> Option<String> {
-        let (id, image) = (other.node.id, self.published.image());
-        let cluster_mismatch = self.cluster_mismatch(id, other.cluster_id.as_deref(), other.founder);
-        cluster_mismatch.or_else(|| other.profile.lacks(id, &image.features))
+        let id = other.node.id;
+        if let Some(mismatch) = self.cluster_mismatch(id, other.cluster_id.as_deref(), other.founder) {
+            return Some(mismatch);
+        }
+        if other.profile.is_too_old() {
+            self.older_nodes.note(id, Instant::now());
+        }
+        other.profile.lacks(id, self.published.image().features.milena_version())
     }
 
     /// Whether a connection to the peer with this greeting may still be used.

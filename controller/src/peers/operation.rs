@@ -21,7 +21,7 @@ use milena_metadata::mirror::{ChangeMirror, MirrorOutcome};
 use milena_metadata::quota::QuotaClient;
 use milena_protocol::{guard, principal::Principal};
 
-use super::fields::{get_bytes, get_text, get_uuid, put_bytes, put_text, put_uuid, rest};
+use super::fields::{get_bytes, get_text, get_uuid, put_bytes, put_text, put_uuid};
 use crate::log::frame::{get_option, get_vec, put_option, put_vec};
 
 const AUTO_CREATE_TOPICS: i16 = -1;
@@ -159,10 +159,8 @@ fn get_principal(body: &mut Bytes) -> Result<Principal, CodecError> {
 
 /// Encodes every field of the response. The forwarding node omits the fields that the client's version lacks.
 fn put_response<T: Encodable + Message>(key: i16, response: &T, buffer: &mut BytesMut) -> Result<(), CodecError> {
-    // Version 2 of UpdateFeatures lacks the result for each feature. Release 0.7.0 cannot read version 2 of
-    // BrokerHeartbeat.
-    let is_held_back = [UpdateFeaturesRequest::KEY, BrokerHeartbeatRequest::KEY].contains(&key);
-    let version = if is_held_back { 1 } else { T::VERSIONS.max };
+    // Version 2 of UpdateFeatures lacks the result for each feature.
+    let version = if key == UpdateFeaturesRequest::KEY { 1 } else { T::VERSIONS.max };
     buffer.put_i16(key);
     buffer.put_i16(version);
     response.encode(buffer, version).map_err(CodecError::new)
@@ -207,7 +205,6 @@ fn put_own(operation: &Operation, buffer: &mut BytesMut) -> Result<(), CodecErro
             buffer.put_u8(request.change as u8);
             buffer.put_i64(request.based_on);
             put_bytes(buffer, &Record::Tier(request.wanted).encode());
-            // Release 0.6.0 neither writes nor reads it.
             request.store_id.into_iter().for_each(|id| put_uuid(buffer, id));
         }
         Operation::ChangeMirror(request) => {
@@ -229,7 +226,7 @@ fn get_own(key: i16, body: &mut Bytes) -> Option<Operation> {
     match key {
         AUTO_CREATE_TOPICS => {
             let names = get_vec(body, |body| get_text(body).map(Arc::from))?;
-            let settings = get_option(rest(body), get_settings)?;
+            let settings = get_option(body, get_settings)?;
             Some(Operation::AutoCreateTopics(AutoCreateTopics { names, settings }))
         }
         CORDON_LOG_DIRS => Some(Operation::CordonLogDirs {
@@ -405,16 +402,6 @@ mod tests {
     }
 
     #[test]
-    fn topics_that_an_older_release_wants_come_without_its_settings() {
-        let wanted = Operation::AutoCreateTopics(AutoCreateTopics { names: vec!["a".into()], settings: None });
-        let mut buffer = BytesMut::new();
-        encode(&wanted, &mut buffer).unwrap();
-        // The last byte says that there are none; that release does not send it.
-        let end = buffer.len() - 1;
-        assert_eq!(decode(buffer.freeze().slice(..end)).unwrap(), wanted);
-    }
-
-    #[test]
     fn answers_arrive_as_they_were_sent() {
         let topic = |error_message: Option<&str>| AutoCreatedTopic {
             name: "a".into(),
@@ -450,7 +437,7 @@ mod tests {
     #[test]
     fn responses_travel_in_the_versions_that_earlier_releases_read() {
         let versions: Vec<_> = response_versions().iter().map(|(key, version)| format!("{key}v{version}")).collect();
-        let expected = "19v7 20v6 37v3 44v1 33v2 43v2 45v1 46v0 62v4 63v1 73v0 56v3 64v0 94v0 67v0 57v1 30v3 31v3 51v0 49v1 \
+        let expected = "19v7 20v6 37v3 44v1 33v2 43v2 45v1 46v0 62v4 63v2 73v0 56v3 64v0 94v0 67v0 57v1 30v3 31v3 51v0 49v1 \
                         38v3 39v2 40v2";
         assert_eq!(versions.join(" "), expected);
     }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use milena_metadata::authorizer::Authorizer;
-use milena_metadata::image::{FeaturesImage, KAFKA_4_3_FEATURES, MILENA_VERSION, MILENA_VERSION_MAX};
+use milena_metadata::image::{MILENA_VERSION, MILENA_VERSION_MAX};
+use milena_metadata::upgrade::MILENA_VERSION_MIN;
 use milena_protocol::{Timestamp, principal::Principal};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -13,6 +14,7 @@ use tokio::time::Instant;
 use super::{
     access::HANDSHAKE_BYTES_MAX,
     fields::{get_flag, get_text, put_flag, put_text, rest},
+    older_nodes,
     quorum_fields::{get_endpoints, put_endpoints},
 };
 use crate::{
@@ -24,8 +26,8 @@ use crate::{
 /// Maximum nodes that are remembered. A caller can claim any `node.id`.
 const NODES_MAX: usize = 10_000;
 
-/// The release and the configuration of a node.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The release and the configuration of a node. A node that sends none has the default, and is too old.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Profile {
     /// The lowest and the highest level of `milena.version` that it supports.
     pub(crate) levels: (i16, i16),
@@ -35,12 +37,6 @@ pub(crate) struct Profile {
     pub(crate) voters: BTreeSet<i32>,
     /// Where a controller listens. The metadata log does not say this of an observer.
     pub(crate) endpoints: Endpoints,
-    /// Whether the node reads an empty frame before a response as a report that its request is still arriving.
-    pub(crate) reads_progress: bool,
-    /// Whether its release supports `share.version` and `streams.version`. This flag is at the end of a greeting.
-    pub(crate) serves_share_groups: bool,
-    /// Whether its release supports the levels above [`KAFKA_4_3_FEATURES`]. This flag follows the previous one.
-    pub(crate) serves_kafka_4_4: bool,
     /// The authorizer of a controller. It follows the flags.
     pub(crate) authorizer: Option<Arc<Authorizer>>,
     /// Its wall clock when it sent the greeting. It follows the authorizer.
@@ -48,19 +44,6 @@ pub(crate) struct Profile {
 }
 
 impl Profile {
-    /// The profile of a release that sends none. Such a node may be a controller.
-    pub(super) const UNKNOWN: Self = Self {
-        levels: (0, 0),
-        is_controller: true,
-        voters: BTreeSet::new(),
-        endpoints: Endpoints(Vec::new()),
-        reads_progress: false,
-        serves_share_groups: false,
-        serves_kafka_4_4: false,
-        authorizer: None,
-        sent_at: None,
-    };
-
     pub(super) fn of(config: &ControllerConfig) -> Self {
         let voters = config.voters.iter().map(|voter| voter.node_id).collect();
         let endpoints = if config.is_controller { config.endpoints.clone() } else { Endpoints::default() };
@@ -69,34 +52,33 @@ impl Profile {
             is_controller: config.is_controller,
             voters,
             endpoints,
-            reads_progress: true,
-            serves_share_groups: true,
-            serves_kafka_4_4: true,
             authorizer: config.listeners.iter().find_map(|listener| listener.access.authorizer.clone()),
             sent_at: None,
         }
     }
 
-    /// Why the node cannot take part in a cluster at these levels. Release 0.6.0 would ignore a DENY of a network.
-    pub(super) fn lacks(&self, node_id: i32, features: &FeaturesImage) -> Option<String> {
-        let outside = |name: &str, (min, max): (i16, i16)| {
-            let level = features.level(name);
-            let advice = if level > max {
-                "Upgrade that node"
-            } else {
-                "First run an earlier Milena release, and raise the feature level with kafka-features.sh"
-            };
-            (!(min..=max).contains(&level)).then(|| {
-                format!(
-                    "the cluster uses the feature {name} at level {level}, but node {node_id} supports only the \
-                    levels {min} to {max}. {advice}"
-                )
-            })
+    /// Whether the node supports no level at which this release works.
+    pub(crate) fn is_too_old(&self) -> bool {
+        self.levels.1 < MILENA_VERSION_MIN
+    }
+
+    /// Why the node cannot take part in a cluster at this level of `milena.version`.
+    pub(super) fn lacks(&self, node_id: i32, level: i16) -> Option<String> {
+        if self.is_too_old() && level < MILENA_VERSION_MIN {
+            return Some(older_nodes::explain(&[node_id].into()));
+        }
+
+        let (min, max) = self.levels;
+        let advice = if level > max {
+            "Upgrade that node"
+        } else {
+            "First run an earlier Milena release, and raise the feature level with kafka-features.sh"
         };
-        outside(MILENA_VERSION, self.levels).or_else(|| {
-            let is_exceeded = |name: &str, max: i16| !self.serves_kafka_4_4 && features.level(name) > max;
-            let (name, min, max) = KAFKA_4_3_FEATURES.into_iter().find(|(name, _, max)| is_exceeded(name, *max))?;
-            outside(name, (min, max))
+        (!(min..=max).contains(&level)).then(|| {
+            format!(
+                "the cluster uses the feature {MILENA_VERSION} at level {level}, but node {node_id} supports only the \
+                 levels {min} to {max}. {advice}"
+            )
         })
     }
 
@@ -109,7 +91,8 @@ impl Profile {
             if profile.is_controller {
                 put_endpoints(out, &profile.endpoints);
             }
-            put_flag(out, profile.reads_progress);
+            // This node reads reports of progress.
+            put_flag(out, true);
         });
     }
 
@@ -118,26 +101,27 @@ impl Profile {
             let (levels, is_controller) = ((body.try_get_i16().ok()?, body.try_get_i16().ok()?), get_flag(body)?);
             let voters = get_vec(body, |body| body.try_get_i32().ok())?.into_iter().collect();
             let endpoints = if is_controller { get_endpoints(body)? } else { Endpoints::default() };
-            let reads_progress = get_flag(rest(body))?;
-            Some(Self { levels, is_controller, voters, endpoints, reads_progress, ..Self::UNKNOWN })
+            let _reads_progress = get_flag(rest(body))?;
+            Some(Self { levels, is_controller, voters, endpoints, ..Self::default() })
         });
-        Some(said?.unwrap_or(Self::UNKNOWN))
+        Some(said?.unwrap_or_default())
     }
 
     /// Writes the flags, the authorizer and the time at the end of a greeting.
     pub(super) fn put_flags(&self, out: &mut BytesMut) {
-        put_flag(out, self.serves_share_groups);
-        put_flag(out, self.serves_kafka_4_4);
+        // This node supports share groups, and the levels of Kafka 4.4. Releases with level 9 check both flags.
+        put_flag(out, true);
+        put_flag(out, true);
         put_option(out, self.authorizer.as_deref(), put_authorizer);
         put_option(out, self.sent_at.as_ref(), |out, time| out.put_i64(*time));
     }
 
     /// Reads the flags, the authorizer and the time at the end of a greeting.
     pub(super) fn with_flags(self, body: &mut Bytes) -> Option<Self> {
-        let (serves_share_groups, serves_kafka_4_4) = (get_flag(rest(body))?, get_flag(rest(body))?);
+        let _flags = (get_flag(rest(body))?, get_flag(rest(body))?);
         let authorizer = get_option(rest(body), get_authorizer)?.map(Arc::new);
         let sent_at = get_option(rest(body), |body| body.try_get_i64().ok())?;
-        Some(Self { serves_share_groups, serves_kafka_4_4, authorizer, sent_at, ..self })
+        Some(Self { authorizer, sent_at, ..self })
     }
 }
 

@@ -172,7 +172,7 @@ async fn serve_connection(
 ) {
     let (mut on_use, mut responded_at) = (Some(on_use), Instant::now());
     let served = async {
-        while let Some(message) = next_message(&mut stream, &peers, &controller).await?
+        while let Some(message) = next_message(&mut stream, &peers).await?
             && peers.may_talk_to(&controller)
         {
             // The next connection may be open already.

@@ -60,15 +60,9 @@ mod tests {
         let profile = |id| {
             let (_, list) = files.iter().find(|(node, _)| *node == id)?;
             Some(Profile {
-                levels: (0, 1),
                 is_controller: list.contains(&id),
                 voters: list.iter().copied().collect(),
-                endpoints: crate::Endpoints::default(),
-                reads_progress: true,
-                serves_share_groups: true,
-                serves_kafka_4_4: true,
-                authorizer: None,
-                sent_at: None,
+                ..Profile::default()
             })
         };
         next_step(NodeId::from(1), &nodes(voters), &nodes(caught_up), profile)
@@ -92,7 +86,7 @@ mod tests {
         assert_eq!(
             step(&[1, 2, 3], &[1, 2, 3], &[(1, &[1]), (2, &[]), (3, &[])]),
             None,
-            "earlier releases say nothing"
+            "files without a list say nothing"
         );
     }
 

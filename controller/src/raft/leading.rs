@@ -38,8 +38,7 @@ impl RaftNode {
         let ((members, _), living) = (self.members(), self.living_others());
         let controllers = members.observers.iter().filter(|node| self.peers.address(node.id).is_some());
         let may_relax =
-            members.voters.iter().chain(controllers).all(|node| *node == self.member || living.contains(node))
-                && self.published.image().features.has_configured_voter_timeouts();
+            members.voters.iter().chain(controllers).all(|node| *node == self.member || living.contains(node));
         if may_relax { self.peers.timers.relaxed_interval() } else { HEARTBEAT_INTERVAL }
     }
 

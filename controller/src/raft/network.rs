@@ -36,7 +36,7 @@ use crate::{
 
 /// How long a peer that is sent entries or a snapshot may be silent.
 const APPEND_SILENCE: Duration = Duration::from_secs(10);
-/// A large message allows a longer silence: the peer checks and writes it, and earlier releases report no progress.
+/// A large message allows a longer silence: the peer checks and writes it.
 const BYTES_PER_SECOND: usize = 100_000;
 /// Time between two attempts to reach a peer that needs a snapshot.
 const RETRY_DELAY: Duration = Duration::from_millis(200);

@@ -4,6 +4,7 @@ mod identity;
 mod operators;
 mod releases;
 mod snapshots;
+mod upgrade;
 
 use std::{
     net::TcpListener,

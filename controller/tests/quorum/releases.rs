@@ -5,11 +5,7 @@ use std::{
     net::TcpStream,
 };
 
-use milena_metadata::{
-    Record,
-    image::{METADATA_VERSION, MILENA_VERSION, SHARE_VERSION},
-    record::FeatureLevelRecord,
-};
+use milena_metadata::{Record, image::MILENA_VERSION, record::FeatureLevelRecord};
 
 use super::*;
 
@@ -30,11 +26,11 @@ fn refusal(response: &[u8]) -> Option<String> {
 /// Opens a connection in the name of a broker whose release supports `milena.version` up to `level`, or does not know
 /// that feature. The error is the controller's reason.
 pub(super) fn greet(port: u16, id: i32, level: Option<i16>) -> Result<TcpStream, String> {
-    greet_with(port, id, level, &[1, 1])
+    let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    refusal(&exchange(&mut socket, &hello(id, level))).map_or(Ok(socket), Err)
 }
 
-/// As [`greet`]. `flags` say whether the release serves share groups, and the levels of Kafka 4.4.
-fn greet_with(port: u16, id: i32, level: Option<i16>, flags: &[u8]) -> Result<TcpStream, String> {
+fn hello(id: i32, level: Option<i16>) -> Vec<u8> {
     let (key, version, nothing, anybody) = (0x4D4C_u16, 1_u16, [0; 16], -1_i32);
     let no_cluster = [&0_u32.to_be_bytes()[..], &nothing].concat();
     let node = [&id.to_be_bytes()[..], &nothing].concat();
@@ -43,69 +39,43 @@ fn greet_with(port: u16, id: i32, level: Option<i16>, flags: &[u8]) -> Result<Tc
     if let Some(level) = level {
         // No start, incarnation or member. A profile with the levels, without the controller role and without voters.
         hello.extend([&[0, 0, 0, 1, 0, 0][..], &level.to_be_bytes(), &[0; 5]].concat());
-        // No reports of progress, and no log.
-        hello.extend([&[0, 0][..], flags].concat());
+        // It reads reports of progress, has no log, and supports share groups and the levels of Kafka 4.4.
+        hello.extend([1, 0, 1, 1]);
     }
-    let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    refusal(&exchange(&mut socket, &hello)).map_or(Ok(socket), Err)
+    hello
 }
 
-fn level(name: &str, feature_level: i16) -> Record {
-    Record::FeatureLevel(FeatureLevelRecord { name: name.into(), feature_level })
+pub(super) fn level(feature_level: i16) -> Record {
+    Record::FeatureLevel(FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level })
 }
 
 #[tokio::test]
 async fn a_release_without_the_level_of_the_cluster_is_refused_with_the_reason() {
-    for feature_level in [0, 1] {
+    for feature_level in [9, 10] {
         let nodes = Nodes::new(1);
-        let mut config = nodes.config(1);
-        config.bootstrap_records =
-            vec![level(MILENA_VERSION, feature_level), level(METADATA_VERSION, 30), level(SHARE_VERSION, 1)];
+        let config = ControllerConfig { bootstrap_records: vec![level(feature_level)], ..nodes.config(1) };
         let controller = nodes.start_with(1, config).await;
         broker(&controller, ELSEWHERE).await;
 
-        assert!(greet(nodes.voters[0].port, 4, Some(7)).is_ok(), "a later release");
-        let refusal = greet(nodes.voters[0].port, 4, None).err();
-        assert_eq!(
-            refusal.is_some_and(|reason| reason.contains("supports only the levels 0 to 0. Upgrade")),
-            feature_level == 1
-        );
+        for highest in [None, Some(8), Some(9), Some(10), Some(99)] {
+            let max = highest.unwrap_or(0);
+            let refusal = greet(nodes.voters[0].port, 4, highest).err();
+            assert_eq!(refusal.is_some(), max < feature_level, "{max} at level {feature_level}");
+            let expected = format!("level {feature_level}, but node 4 supports only the levels 0 to {max}. Upgrade");
+            assert!(refusal.is_none_or(|reason| reason.contains(&expected)));
+        }
     }
 }
 
+/// Releases with level 9 refuse a node without these flags.
 #[tokio::test]
-async fn release_0_6_0_is_refused_at_the_levels_of_kafka_4_4() {
-    for (metadata_version, share_version, expected) in [
-        (30, 1, None),
-        (
-            31,
-            1,
-            Some(
-                "the cluster uses the feature metadata.version at level 31, but node 4 supports only the levels 7 to 30. Upgrade that node",
-            ),
-        ),
-        (
-            30,
-            2,
-            Some(
-                "the cluster uses the feature share.version at level 2, but node 4 supports only the levels 0 to 1. Upgrade that node",
-            ),
-        ),
-    ] {
-        let nodes = Nodes::new(1);
-        let mut config = nodes.config(1);
-        config.bootstrap_records = vec![
-            level(MILENA_VERSION, 3),
-            level(METADATA_VERSION, metadata_version),
-            level(SHARE_VERSION, share_version),
-        ];
-        let controller = nodes.start_with(1, config).await;
-        broker(&controller, ELSEWHERE).await;
-
-        // Two bytes follow the reason.
-        let refusal = greet_with(nodes.voters[0].port, 4, Some(3), &[1]).err();
-        assert_eq!(refusal.as_deref().map(|reason| reason.trim_end_matches('\0')), expected);
-    }
+async fn a_greeting_has_the_flags_that_earlier_releases_check() {
+    let nodes = Nodes::new(1);
+    let _controller = nodes.start(1).await;
+    let mut socket = TcpStream::connect(("127.0.0.1", nodes.voters[0].port)).unwrap();
+    let welcome = exchange(&mut socket, &hello(4, Some(10)));
+    // Three flags, no authorizer, and the time.
+    assert!(welcome.ends_with(&[&[1, 1, 1, 0, 1][..], &1_000_000_i64.to_be_bytes()].concat()), "{welcome:?}");
 }
 
 /// The follower acknowledged the entry, ended when it was committed, and never started again.

@@ -16,14 +16,15 @@ mod quorum_id;
 mod registration;
 mod security;
 mod stopped;
+mod upgrade;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
-use milena_config::{LiveConfig, ServerConfig, Voter, stored_listeners};
-use milena_controller::{Changes, Controller, ControllerConfig, VoterAddress};
+use milena_config::{LiveConfig, ServerConfig, stored_listeners};
+use milena_controller::{Changes, Controller, ControllerConfig};
 use milena_net::Connector;
 use milena_net::listener::SocketOptions;
 use milena_object_store::Store;
@@ -120,6 +121,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     }
     let store = config.remote.as_ref().map(|remote| milena_object_store::open(&remote.location)).transpose()?;
     let mut listeners = bind(&config)?;
+    Box::pin(upgrade::wait_for_older_controllers(&config, &disk, &env)).await?;
     if !undecided.is_empty() {
         new_node::mark(&config, &*disk)?;
     }
@@ -260,6 +262,7 @@ impl Opened {
             let cluster_id = unless_refused(&controller, controller.cluster_id()).await?;
             directories.learn_cluster_id(&cluster_id)?;
             if !is_broker {
+                upgrade::wait_if_former_broker(config, &controller).await?;
                 break (controller, cluster_id, NO_BROKER);
             }
 
@@ -311,7 +314,7 @@ impl Opened {
             tracing::warn!(target: "kafka.server.DynamicBrokerConfig", "{warning}");
         }
         addresses::warn_of_acls(&config, &image);
-        security::check_groups(&config, &image)?;
+        security::warn_of_groups(&config, &image);
         live.on_image(&image);
         if let Some(warning) = live.lowered_min_isr(&config, &image) {
             tracing::warn!(target: "kafka.server.DynamicBrokerConfig", "{warning}");
@@ -333,6 +336,10 @@ impl Opened {
             directories.cordon(&live.settings().cordoned_log_dirs);
         }
 
+        assert!(
+            !is_broker || !milena_metadata::upgrade::is_pending(&image),
+            "a broker registers only after the upgrade, so it opens no log below that level"
+        );
         let is_replaced = replaced_metadata::is_noted(&*disk, metadata_dir)?;
         let settings = Arc::new(LiveTopicSettings(Arc::clone(&live), Paused::open(&*disk, metadata_dir, &image)?));
         let now = env.clock.now();
@@ -500,8 +507,7 @@ fn describe_quorum(
     controller.fetch_timeout = config.quorum.fetch_timeout;
     controller.snapshot_bytes = config.quorum.snapshot_bytes;
     controller.snapshot_interval = config.quorum.snapshot_interval;
-    let voter = |voter: &Voter| VoterAddress { node_id: voter.node_id, host: voter.host.clone(), port: voter.port };
-    controller.voters = config.quorum.voters.iter().map(voter).collect();
+    quorum::name_controllers(&mut controller, config);
     if config.quorum.voters.is_empty() {
         quorum::describe(&mut controller, config, metadata_dir_meta, disk)?;
     } else {

@@ -7,6 +7,7 @@ use milena_metadata::image::{
     ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX,
 };
 use milena_metadata::record::{FeatureLevelRecord, Record};
+use milena_metadata::upgrade::MILENA_VERSION_MIN;
 use milena_tools::feature_versions::{FEATURES, LATEST, MetadataVersion};
 
 /// The lowest `metadata.version` with eligible leader replicas.
@@ -86,6 +87,12 @@ fn parse(argument: &str) -> Result<(&'static str, i16), String> {
         supported.sort_unstable();
         return Err(format!("Unsupported feature: {name}. Supported features are: {}", supported.join(", ")));
     };
+    if name == MILENA_VERSION && level < MILENA_VERSION_MIN {
+        return Err(format!(
+            "{name} must be at least {MILENA_VERSION_MIN}, because this release cannot run beside nodes that need a \
+             lower level. Omit --feature {name}={level}"
+        ));
+    }
     if (0..=highest).contains(&level) {
         Ok((name, level))
     } else {
@@ -113,8 +120,8 @@ mod tests {
         assert!(cluster("4.3", &[]).unwrap().contains("metadata.version=30 milena.version=10 share.version=1"));
         assert!(cluster("4.4", &[]).unwrap().contains("metadata.version=33 milena.version=10 share.version=2"));
         assert_eq!(
-            cluster("4.0", &["transaction.version=1", "milena.version=0"]).unwrap(),
-            "group.version=1 metadata.version=25 transaction.version=1"
+            cluster("4.0", &["transaction.version=1", "milena.version=9"]).unwrap(),
+            "group.version=1 metadata.version=25 milena.version=9 transaction.version=1"
         );
     }
 
@@ -122,6 +129,7 @@ mod tests {
     fn levels_that_do_not_exist_are_refused() {
         let refusal = |release, argument: &[&str]| cluster(release, argument).unwrap_err();
         assert_eq!(refusal("4.3", &["group.version=2"]), "No feature:group.version with feature level 2");
+        assert!(refusal("4.3", &["milena.version=8"]).starts_with("milena.version must be at least 9,"));
         assert!(refusal("4.5-IV0", &[]).starts_with("Unknown metadata.version '4.5-IV0'."));
         assert!(refusal("3.9", &["eligible.leader.replicas.version=1"]).ends_with("metadata.version level 23"));
     }

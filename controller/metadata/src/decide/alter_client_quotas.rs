@@ -10,7 +10,6 @@ use kafka_protocol::messages::alter_client_quotas_request::OpData;
 use kafka_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
-use super::older_brokers::check_security_records;
 use super::response::{ApiError, check_record_count, text};
 use super::{Context, Decision, Response};
 use crate::config_def::ConfigType;
@@ -35,7 +34,7 @@ pub(super) fn decide(context: &Context<'_>, request: &AlterClientQuotasRequest) 
             *outcome = alter(context.image, &parts, &entry.ops).map(|made| records.extend(made));
         }
     }
-    let whole = check_security_records(context.image).and(check_record_count(records.len()));
+    let whole = check_record_count(records.len());
     if request.validate_only || whole.is_err() {
         records.clear();
     }

@@ -11,7 +11,6 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::{
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 
-use super::older_brokers::check_security_records;
 use super::response::ApiError;
 use super::{Context, Decision, Response};
 use crate::image::MetadataImage;
@@ -22,7 +21,7 @@ const SALT_BYTES_MAX: usize = 1024;
 
 pub(super) fn decide(context: &Context<'_>, request: &AlterUserScramCredentialsRequest) -> Decision {
     let deletions = request.deletions.iter().map(|deletion| (&deletion.name, delete(context.image, deletion)));
-    let upsertions = request.upsertions.iter().map(|upsertion| (&upsertion.name, upsert(context.image, upsertion)));
+    let upsertions = request.upsertions.iter().map(|upsertion| (&upsertion.name, upsert(upsertion)));
     let mut outcomes = BTreeMap::new();
     for (user, outcome) in deletions.chain(upsertions) {
         let earlier = outcomes.remove(user).unwrap_or(Ok(Vec::new()));
@@ -66,9 +65,8 @@ fn delete(image: &MetadataImage, deletion: &ScramCredentialDeletion) -> Result<R
     Ok(Record::RemoveUserScramCredential { name: deletion.name.as_str().into(), mechanism })
 }
 
-fn upsert(image: &MetadataImage, upsertion: &ScramCredentialUpsertion) -> Result<Record, ApiError> {
+fn upsert(upsertion: &ScramCredentialUpsertion) -> Result<Record, ApiError> {
     let ScramCredentialUpsertion { name, iterations, salt, salted_password, .. } = upsertion;
-    check_security_records(image)?;
     let mechanism = validate(name, upsertion.mechanism)?;
     let refuse = |message: &str| Err(ApiError::new(ResponseError::UnacceptableCredential, message));
     if iterations < ITERATIONS.start() {

@@ -34,7 +34,7 @@ const KEYS: [&str; 5] = [
 pub struct AutoCreateTopics {
     /// The topic names. An internal topic gets its partitions, replicas and configuration from the broker's keys.
     pub names: Vec<Arc<str>>,
-    /// The relevant keys of the broker's static configuration. An older release sends none; then the deciding node's
+    /// The relevant keys of the broker's static configuration. Without them, the deciding node's
     /// keys apply.
     pub settings: Option<BTreeMap<String, String>>,
 }

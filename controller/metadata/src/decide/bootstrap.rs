@@ -6,10 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::{ControllerVersions, min_isr};
-use crate::image::{
-    KAFKA_4_3_FEATURES, KRAFT_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, MetadataImage, SHARE_VERSION,
-    STREAMS_VERSION, SUPPORTED_FEATURES,
-};
+use crate::image::{KRAFT_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, MetadataImage, SUPPORTED_FEATURES};
 use crate::record::{FeatureLevelRecord, Record};
 
 /// The records that a cluster begins with if it was not formatted.
@@ -43,17 +40,9 @@ pub fn formatted_records(static_config: &BTreeMap<String, String>, formatted: &[
     records
 }
 
-/// The lower levels that a new cluster needs if some of its founders run an earlier release.
-pub fn common_levels(founders: &[ControllerVersions]) -> Vec<Record> {
-    let highest = founders.iter().filter_map(|founder| founder.supported).map(|(_, max)| max).min();
-    let mut levels = Vec::from_iter(highest.filter(|max| *max < MILENA_VERSION_MAX).map(|max| (MILENA_VERSION, max)));
-    if founders.iter().any(|founder| founder.lacks_share_groups) {
-        levels.extend([(SHARE_VERSION, 0), (STREAMS_VERSION, 0)]);
-    }
-    if founders.iter().any(|founder| founder.lacks_kafka_4_4) {
-        levels.extend(KAFKA_4_3_FEATURES.map(|(name, _, max)| (name, max)));
-    }
-
-    let record = |(name, feature_level): (&str, i16)| FeatureLevelRecord { name: name.into(), feature_level };
-    levels.into_iter().map(record).map(Record::FeatureLevel).collect()
+/// The lower `milena.version` that a new cluster needs if one of its founders runs an earlier release.
+pub fn common_level(founders: &[ControllerVersions]) -> Option<Record> {
+    let feature_level = founders.iter().filter_map(|founder| founder.supported).map(|(_, max)| max).min()?;
+    let record = FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level };
+    (feature_level < MILENA_VERSION_MAX).then_some(Record::FeatureLevel(record))
 }

@@ -9,7 +9,6 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 
-use super::older_brokers::check_security_records;
 use super::response::{ApiError, check_record_count};
 use super::{Context, Decision, Response};
 use crate::acl::{Acl, AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType};
@@ -35,7 +34,6 @@ fn create_all(context: &Context<'_>, acls: &[Acl]) -> Result<Vec<Record>, ApiErr
     if !acls.iter().all(is_specific) {
         return Err(ApiError::without_message(ResponseError::UnknownServerError));
     }
-    check_security_records(context.image)?;
     check_groups_apply(acls, context.image)?;
     let existing = &context.image.acls;
     let is_new = |acl: &&Acl| validate(acl, &context.image.features).is_ok() && existing.id_of(acl).is_none();

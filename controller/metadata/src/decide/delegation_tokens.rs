@@ -13,7 +13,6 @@ use kafka_protocol::messages::{
 use milena_protocol::kafka_uuid;
 use milena_protocol::principal::Principal;
 
-use super::older_brokers::check_security_records;
 use super::response::{static_number, text};
 use super::{Context, Decision, Response};
 use crate::delegation_token::DelegationToken;
@@ -62,7 +61,6 @@ fn new_token(
     owner: Principal,
     requester: Principal,
 ) -> Result<DelegationToken, ResponseError> {
-    check_security_records(context.image).map_err(|_| ResponseError::UnsupportedVersion)?;
     // An owner with a colon in its type would be another principal when its record is read.
     if owner.principal_type().contains(':') || request.renewers.iter().any(|one| &*one.principal_type != "User") {
         return Err(ResponseError::InvalidPrincipalType);

@@ -35,7 +35,6 @@ mod log_reports;
 mod min_isr;
 mod mutation_quota;
 mod new_partitions;
-mod older_brokers;
 mod register_broker;
 mod response;
 mod unregister_broker;
@@ -75,7 +74,7 @@ pub use crate::topic_name::{
 };
 pub use alter_partition::LOG_EPOCH;
 pub use auto_create_topics::{AutoCreateTopics, AutoCreatedTopic};
-pub use bootstrap::{bootstrap_records, common_levels, formatted_records};
+pub use bootstrap::{bootstrap_records, common_level, formatted_records};
 pub use change_tier::{ChangeTier, TierChange};
 pub use config_change::{check_resource_shape, repeated_resources};
 pub use log_reports::LogReports;

@@ -18,13 +18,11 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::image::{
-    ConfigResourceType, ELIGIBLE_LEADER_REPLICAS_VERSION, FeaturesImage, GUARD_LEVEL, KAFKA_4_3_FEATURES,
-    KRAFT_VERSION, METADATA_VERSION, MILENA_VERSION, MIN_INSYNC_REPLICAS, SHARE_VERSION, STREAMS_VERSION,
-    SUPPORTED_FEATURES,
+    ConfigResourceType, ELIGIBLE_LEADER_REPLICAS_VERSION, FeaturesImage, GUARD_LEVEL, KRAFT_VERSION, METADATA_VERSION,
+    MILENA_VERSION, MIN_INSYNC_REPLICAS, SUPPORTED_FEATURES,
 };
 use crate::record::{ConfigRecord, FeatureLevelRecord, Record};
 
-use super::older_brokers::milena_brokers;
 use super::response::ApiError;
 use super::{Context, Decision, Response, min_isr};
 
@@ -44,10 +42,6 @@ pub struct ControllerVersions {
     pub node_id: i32,
     /// The lowest and the highest level of `milena.version`; `None` if the active controller has not heard from it.
     pub supported: Option<(i16, i16)>,
-    /// Whether it is known to run a release without `share.version` and `streams.version`.
-    pub lacks_share_groups: bool,
-    /// Whether it is known to run a release that supports at most [`KAFKA_4_3_FEATURES`].
-    pub lacks_kafka_4_4: bool,
 }
 
 /// Whether the request upgrades `kraft.version` to 1.
@@ -124,7 +118,7 @@ fn update_one(context: &Context<'_>, version: i16, update: &FeatureUpdateKey) ->
         return refuse("Can't downgrade to a newer version.".to_owned());
     }
     // Only an operator's request enables the guard. A new cluster has the level without it.
-    let guard = (name == MILENA_VERSION && level >= GUARD_LEVEL && !context.image.is_guarded).then_some(Record::Guard);
+    let guard = (name == MILENA_VERSION && !context.image.is_guarded).then_some(Record::Guard);
     if level == present {
         return Ok(Vec::from_iter(guard));
     }
@@ -146,17 +140,6 @@ fn update_one(context: &Context<'_>, version: i16, update: &FeatureUpdateKey) ->
     if name == MILENA_VERSION
         && let Some(reason) =
             context.controller_versions.iter().find_map(|controller| controller.reason_lacking_level(level))
-    {
-        return refuse(reason);
-    }
-    if [SHARE_VERSION, STREAMS_VERSION].contains(&name)
-        && level > present
-        && let Some(older) = context.controller_versions.iter().find(|controller| controller.lacks_share_groups)
-    {
-        return refuse(format!("Controller {} does not support this feature.", older.node_id));
-    }
-    if level > present
-        && let Some(reason) = context.controller_versions.iter().find_map(|it| it.reason_lacking_kafka_4_4(name, level))
     {
         return refuse(reason);
     }
@@ -202,19 +185,8 @@ fn check_dependencies(
 impl ControllerVersions {
     /// Why this controller may not support a level of `milena.version`; `None` if it does.
     fn reason_lacking_level(&self, level: i16) -> Option<String> {
-        self.outside(self.supported, level)
-    }
-
-    /// Why this controller may not support a level that Kafka 4.4 added; `None` if it does.
-    fn reason_lacking_kafka_4_4(&self, name: &str, level: i16) -> Option<String> {
-        let (_, min, max) = KAFKA_4_3_FEATURES.into_iter().find(|(known, _, max)| *known == name && level > *max)?;
-        let max = if self.lacks_kafka_4_4 { max } else { level };
-        self.outside(self.supported.and(Some((min, max))), level)
-    }
-
-    fn outside(&self, range: Option<(i16, i16)>, level: i16) -> Option<String> {
         let id = self.node_id;
-        match range {
+        match self.supported {
             Some((min, max)) if (min..=max).contains(&level) => None,
             Some((min, max)) => {
                 Some(format!("Controller {id} only supports versions {}", FeaturesImage::range(min, max)))
@@ -240,7 +212,8 @@ fn reason_not_supported(context: &Context<'_>, name: &str, level: i16) -> Option
         return Some(format!("Feature {name} not found."));
     }
     reason(format!("Local controller {}", context.node_id), ours).or_else(|| {
-        milena_brokers(context.image).find_map(|broker| {
+        // Apache Kafka cannot return to an adopted cluster, so its registrations do not count.
+        context.image.brokers.iter().filter(|broker| !context.image.is_left_by_kafka(broker)).find_map(|broker| {
             let feature = broker.features.iter().find(|feature| &*feature.name == name);
             let range = feature.map(|feature| (feature.min_supported_version, feature.max_supported_version));
             reason(format!("Broker {}", broker.id), range)

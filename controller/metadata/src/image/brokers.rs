@@ -5,7 +5,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use uuid::Uuid;
 
-use super::PartitionRegistration;
+use super::{MetadataImage, PartitionRegistration};
 use crate::record::{BrokerEndpoint, BrokerFeature, Record, RegisterBrokerRecord};
 use crate::{LOST_DIRECTORY, MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY};
 
@@ -185,4 +185,20 @@ impl BrokersImage {
     pub(super) fn records(&self, records: &mut Vec<Record>) {
         records.extend(self.iter().map(|broker| Record::RegisterBroker(broker.to_record())));
     }
+}
+
+impl MetadataImage {
+    /// Whether Apache Kafka made this registration before the cluster was adopted.
+    pub fn is_left_by_kafka(&self, broker: &BrokerRegistration) -> bool {
+        self.adopted.is_some() && !has_own_features(broker)
+    }
+
+    /// Whether this broker of a joined cluster is an Apache Kafka.
+    pub fn runs_kafka(&self, id: i32) -> bool {
+        self.is_joined() && self.brokers.get(id).is_some_and(|broker| !has_own_features(broker))
+    }
+}
+
+fn has_own_features(broker: &BrokerRegistration) -> bool {
+    broker.features.iter().any(|feature| feature.name.starts_with("milena."))
 }

@@ -117,7 +117,7 @@ impl MetadataImage {
 
     /// Whether a registered broker applies ACLs to the groups in OAuth tokens.
     pub fn applies_group_acls(&self) -> bool {
-        self.features.allows_group_acls() && self.brokers.iter().any(|broker| broker.has_feature(GROUP_ACLS))
+        !self.is_joined() && self.brokers.iter().any(|broker| broker.has_feature(GROUP_ACLS))
     }
 
     /// Whether no broker lets a member of a group escape its DENY.

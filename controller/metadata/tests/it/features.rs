@@ -3,23 +3,17 @@
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UnregisterControllerRequest, UpdateFeaturesRequest};
-use milena_metadata::decide::{ControllerVersions, common_levels, formatted_records};
+use milena_metadata::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
+use milena_metadata::decide::{ControllerVersions, common_level, formatted_records};
 use milena_metadata::image::{METADATA_VERSION, MILENA_VERSION, MILENA_VERSION_MAX, SHARE_VERSION, STREAMS_VERSION};
-use milena_metadata::record::FeatureLevelRecord;
+use milena_metadata::record::{AccessControlEntryRecord, ConfigRecord, FeatureLevelRecord, TopicRecord};
+use milena_metadata::upgrade::{self, MILENA_VERSION_MIN};
 use milena_metadata::{Context, MetadataImage, Operation, Record, Response, decide};
+use uuid::Uuid;
 
 use crate::support::{Cluster, text};
 
 const ELR: &str = "eligible.leader.replicas.version";
-/// Another controller, of this release.
-const PRESENT: ControllerVersions = ControllerVersions {
-    node_id: 3,
-    supported: Some((0, MILENA_VERSION_MAX)),
-    lacks_share_groups: false,
-    lacks_kafka_4_4: false,
-};
-const RELEASE_0_6_0: ControllerVersions =
-    ControllerVersions { supported: Some((0, 3)), lacks_kafka_4_4: true, ..PRESENT };
 
 pub(crate) fn update(cluster: &mut Cluster, version: i16, updates: &[(&str, i16, i8)]) -> (i16, Option<String>, usize) {
     let update = |(name, level, upgrade_type): &(&str, i16, i8)| {
@@ -103,12 +97,8 @@ fn eligible_leader_replicas_bring_a_cluster_wide_min_insync_replicas() {
     let mut cluster = Cluster::with_brokers(1);
     assert_eq!(update(&mut cluster, 1, &[(ELR, 0, 2)]).0, 0);
     assert!(!cluster.image.features.elr_enabled());
-    let removed = milena_metadata::record::ConfigRecord {
-        resource_type: 4,
-        resource_name: "".into(),
-        name: "min.insync.replicas".into(),
-        value: None,
-    };
+    let removed =
+        ConfigRecord { resource_type: 4, resource_name: "".into(), name: "min.insync.replicas".into(), value: None };
     cluster.apply(&[Record::Config(removed)]);
     assert_eq!(update(&mut cluster, 1, &[(ELR, 1, 1)]).0, 0);
     assert_eq!(&*cluster.image.configs.default_broker()["min.insync.replicas"], "1");
@@ -130,11 +120,17 @@ pub(crate) fn formatted(levels: &[(&str, i16)]) -> Cluster {
 fn a_cluster_begins_with_the_levels_of_its_format_and_else_with_the_highest() {
     assert_eq!(formatted(&[]).image.features.milena_version(), MILENA_VERSION_MAX);
 
-    let image = formatted(&[("metadata.version", 21), (ELR, 0), (MILENA_VERSION, 0), (SHARE_VERSION, 0)]).image;
+    let image = formatted(&[("metadata.version", 21), (ELR, 0), (MILENA_VERSION, 9), (SHARE_VERSION, 0)]).image;
     let levels: Vec<(&str, i16)> = image.features.iter().map(|(name, level)| (&**name, level)).collect();
     assert_eq!(
         levels,
-        [("group.version", 1), ("metadata.version", 21), (STREAMS_VERSION, 1), ("transaction.version", 2)]
+        [
+            ("group.version", 1),
+            ("metadata.version", 21),
+            (MILENA_VERSION, 9),
+            (STREAMS_VERSION, 1),
+            ("transaction.version", 2)
+        ]
     );
     assert!(image.configs.default_broker().is_empty(), "only eligible leader replicas need a cluster-wide minimum");
 }
@@ -150,77 +146,82 @@ fn eligible_leader_replicas_need_their_metadata_version() {
 
 #[test]
 fn milenas_level_rises_only_when_every_controller_supports_it_and_never_falls() {
-    let mut cluster = formatted(&[(MILENA_VERSION, 0)]);
+    let mut cluster = formatted(&[(MILENA_VERSION, 9)]);
     for (supported, reason) in
-        [(Some((0, 0)), "Controller 3 only supports versions 0"), (None, "Controller 3 has not been heard from")]
+        [(Some((0, 9)), "Controller 3 only supports versions 0-9"), (None, "Controller 3 has not been heard from")]
     {
-        cluster.controller_versions = vec![ControllerVersions { supported, ..PRESENT }];
-        let (code, message, _) = update(&mut cluster, 1, &[(MILENA_VERSION, 1, 1)]);
+        cluster.controller_versions = vec![ControllerVersions { node_id: 3, supported }];
+        let (code, message, _) = update(&mut cluster, 1, &[(MILENA_VERSION, 10, 1)]);
         assert!(code == 95 && message.as_deref().unwrap().contains(reason), "{message:?}");
     }
 
-    cluster.controller_versions[0].supported = Some((0, 1));
-    assert_eq!(update(&mut cluster, 1, &[(MILENA_VERSION, 1, 1)]).0, 0);
-    assert_eq!(update(&mut cluster, 1, &[(MILENA_VERSION, 0, 3)]).0, 95);
-    assert_eq!(cluster.image.features.milena_version(), 1);
+    cluster.controller_versions[0].supported = Some((0, 10));
+    assert_eq!(update(&mut cluster, 1, &[(MILENA_VERSION, 10, 1)]).0, 0);
+    assert_eq!(update(&mut cluster, 1, &[(MILENA_VERSION, 9, 3)]).0, 95);
+    assert_eq!(cluster.image.features.milena_version(), 10);
 }
 
-/// Earlier releases cannot read the guard.
 #[test]
-fn only_a_request_for_level_2_brings_the_guard() {
-    for first in [0, MILENA_VERSION_MAX] {
-        let mut cluster = formatted(&[(MILENA_VERSION, first)]);
-        update(&mut cluster, 1, &[(MILENA_VERSION, 1, 1)]);
+fn a_request_for_level_2_enables_the_guard_and_keeps_the_level() {
+    for level in [MILENA_VERSION_MIN, MILENA_VERSION_MAX] {
+        let mut cluster = formatted(&[(MILENA_VERSION, level)]);
+        assert_eq!(update(&mut cluster, 1, &[(MILENA_VERSION, 1, 1)]).0, 95);
         assert!(!cluster.image.is_guarded);
         assert_eq!(update(&mut cluster, 1, &[(MILENA_VERSION, 2, 1)]).0, 0);
         assert!(cluster.image.is_guarded);
+        assert_eq!(cluster.image.features.milena_version(), level);
     }
 }
 
 #[test]
-fn share_and_streams_groups_begin_only_when_every_node_serves_them() {
-    for name in [SHARE_VERSION, STREAMS_VERSION] {
-        let mut cluster = formatted(&[(SHARE_VERSION, 0), (STREAMS_VERSION, 0)]);
-        let refusal = |cluster: &mut Cluster| update(cluster, 1, &[(name, 1, 1)]).1.unwrap_or_default();
-        let register_older = |cluster: &mut Cluster, id: i32| {
-            let mut request = Cluster::registration(id, 1, -1);
-            request.features.retain(|feature| feature.name.as_str() != name);
-            !cluster.run(Operation::RegisterBroker { version: 4, request }).records.is_empty()
+fn a_level_rises_only_when_every_registered_broker_supports_it() {
+    let mut cluster = formatted(&[(SHARE_VERSION, 0)]);
+    let refusal = |cluster: &mut Cluster| update(cluster, 1, &[(SHARE_VERSION, 1, 1)]).1.unwrap_or_default();
+    let register_without_it = |cluster: &mut Cluster, id: i32| {
+        let mut request = Cluster::registration(id, 1, -1);
+        request.features.retain(|feature| feature.name.as_str() != SHARE_VERSION);
+        !cluster.run(Operation::RegisterBroker { version: 4, request }).records.is_empty()
+    };
+
+    assert!(register_without_it(&mut cluster, 1));
+    assert!(refusal(&mut cluster).ends_with("Broker 1 does not support this feature."));
+
+    cluster.start_broker(1, 2, -1);
+    assert_eq!(refusal(&mut cluster), "");
+    assert!(!register_without_it(&mut cluster, 2));
+}
+
+#[test]
+fn an_upgrade_warns_of_the_stored_settings_that_it_enables() {
+    let mut cluster = Cluster::with_brokers(1);
+    assert_eq!(upgrade::warnings(&cluster.image), [""; 0]);
+
+    for (id, name, key, value) in [
+        (1, "values", "confluent.value.schema.validation", "true"),
+        (2, "off", "confluent.value.schema.validation", "false"),
+        (3, "keys", "confluent.key.schema.validation", "true"),
+    ] {
+        let topic = TopicRecord { name: name.into(), topic_id: Uuid::from_u128(id) };
+        let config =
+            ConfigRecord { resource_type: 2, resource_name: name.into(), name: key.into(), value: Some(value.into()) };
+        cluster.apply(&[Record::Topic(topic), Record::Config(config)]);
+    }
+    for (id, principal) in [(1, "User:alice"), (2, "Group:admins")] {
+        let acl = Acl {
+            resource_type: ResourceType::Topic,
+            resource_name: "keys".into(),
+            pattern_type: PatternType::Literal,
+            principal: principal.into(),
+            host: "*".into(),
+            operation: AclOperation::Read,
+            permission: Permission::Allow,
         };
-
-        assert!(register_older(&mut cluster, 1));
-        assert!(refusal(&mut cluster).ends_with("Broker 1 does not support this feature."));
-
-        cluster.start_broker(1, 2, -1);
-        cluster.controller_versions = vec![ControllerVersions { lacks_share_groups: true, ..RELEASE_0_6_0 }];
-        assert!(refusal(&mut cluster).ends_with("Controller 3 does not support this feature."));
-
-        cluster.controller_versions[0].lacks_share_groups = false;
-        assert_eq!(refusal(&mut cluster), "");
-        assert!(!register_older(&mut cluster, 2));
-
-        assert_eq!(update(&mut cluster, 1, &[(name, 0, 2)]).0, 0);
-        assert!(register_older(&mut cluster, 2), "the way back");
+        cluster.apply(&[Record::AccessControlEntry(AccessControlEntryRecord { id: Uuid::from_u128(id), acl })]);
     }
-}
 
-#[test]
-fn the_levels_of_kafka_4_4_begin_only_when_every_node_supports_them() {
-    for (name, level, range) in [(METADATA_VERSION, 31, "7-30"), (SHARE_VERSION, 2, "0-1")] {
-        let mut cluster = formatted(&[(METADATA_VERSION, 29), (SHARE_VERSION, 0)]);
-        let raise = |cluster: &mut Cluster, to: i16| update(cluster, 1, &[(name, to, 1)]).1.unwrap_or_default();
-
-        cluster.controller_versions = vec![RELEASE_0_6_0];
-        assert_eq!(raise(&mut cluster, level - 1), "");
-        assert!(raise(&mut cluster, level).ends_with(&format!("Controller 3 only supports versions {range}")));
-
-        cluster.controller_versions = vec![ControllerVersions { supported: None, ..PRESENT }];
-        assert!(raise(&mut cluster, level).contains("Controller 3 has not been heard from"));
-
-        cluster.controller_versions = vec![PRESENT];
-        assert_eq!(raise(&mut cluster, level), "");
-        assert_eq!(cluster.image.features.has_dead_letter_topics(), name == SHARE_VERSION);
-    }
+    let warnings = upgrade::warnings(&cluster.image);
+    assert!(warnings[0].contains("of these topics: keys, values. "), "{warnings:?}");
+    assert!(warnings[1].contains("(1 in all, such as Group:admins)"), "{warnings:?}");
 }
 
 #[test]
@@ -248,17 +249,10 @@ fn a_controller_that_is_no_voter_is_unregistered_from_level_33_on() {
 }
 
 #[test]
-fn a_new_cluster_has_the_levels_of_its_oldest_founder() {
-    let levels = |founder: ControllerVersions, feature_level: i16| {
-        let chosen = Record::FeatureLevel(FeatureLevelRecord { name: METADATA_VERSION.into(), feature_level });
-        let records = formatted_records(&[].into(), &[vec![chosen], common_levels(&[founder])].concat());
-        let features = MetadataImage::from_records(&records, 9, 1).features;
-        [MILENA_VERSION, METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION].map(|name| features.level(name))
-    };
-
-    let release_0_4_0 = ControllerVersions { supported: Some((0, 2)), lacks_share_groups: true, ..RELEASE_0_6_0 };
-    assert_eq!(levels(release_0_4_0, 33), [2, 30, 0, 0]);
-    assert_eq!(levels(RELEASE_0_6_0, 32), [3, 30, 1, 1]);
-    assert_eq!(levels(RELEASE_0_6_0, 25), [3, 25, 1, 1]);
-    assert_eq!(levels(ControllerVersions { supported: None, ..PRESENT }, 33), [MILENA_VERSION_MAX, 33, 2, 1]);
+fn a_new_cluster_has_the_level_of_its_oldest_founder() {
+    for (highest, expected) in [([Some(10), Some(9)], 9), ([None, Some(99)], MILENA_VERSION_MAX)] {
+        let founders = highest.map(|max| ControllerVersions { node_id: 3, supported: max.map(|max| (0, max)) });
+        let records = formatted_records(&[].into(), common_level(&founders).as_slice());
+        assert_eq!(MetadataImage::from_records(&records, 9, 1).features.milena_version(), expected);
+    }
 }

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 };
 use milena_metadata::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_metadata::decide::MutationQuotas;
-use milena_metadata::image::{AclsImage, METADATA_VERSION, SECURITY_RECORDS};
+use milena_metadata::image::{AclsImage, METADATA_VERSION};
 use milena_metadata::quota::QuotaClient;
 use milena_metadata::record::{decode_all, encode_all};
 use milena_metadata::{MetadataImage, Operation, Response};
@@ -140,20 +140,6 @@ fn a_snapshot_keeps_everything_and_debug_output_hides_credentials() {
     let snapshot = decode_all(&encode_all(&cluster.image.records())).unwrap();
     assert_eq!(MetadataImage::from_records(&snapshot, cluster.image.offset, cluster.image.epoch), cluster.image);
     assert!(!format!("{snapshot:?}").contains("pepper"));
-}
-
-#[test]
-fn nothing_is_written_until_the_last_broker_is_upgraded() {
-    let mut cluster = cluster_with_tokens();
-    let mut request = Cluster::registration(2, 2, -1);
-    request.features.retain(|feature| &*feature.name != SECURITY_RECORDS);
-    cluster.run(Operation::RegisterBroker { version: 4, request });
-    for decision in one_of_each().map(|operation| cluster.run(operation)) {
-        assert_eq!(decision.records, []);
-        assert!(format!("{:?}", decision.response).contains("error_code: 35"), "{decision:?}");
-    }
-    cluster.start_broker(2, 3, -1);
-    assert_eq!(one_of_each().map(|operation| cluster.run(operation).records.len()), [1; 4]);
 }
 
 #[test]

@@ -53,11 +53,8 @@ pub fn check(mut config: ServerConfig) -> Result<(), StartError> {
         let controller = ControllerConfig::new(config.node_id, Uuid::nil(), None, &config.metadata_log_dir);
         if let Ok(log) = Recovery::open(controller, Arc::clone(&disk)) {
             addresses::warn_of_acls(&config, log.image());
-            // The level may have been raised while this node was stopped.
-            if log.image().features.metadata_version() > 0
-                && let Err(error) = security::check_groups(&config, log.image())
-            {
-                tracing::warn!("With the metadata that this node has, startup would fail: {error}");
+            if log.image().features.metadata_version() > 0 {
+                security::warn_of_groups(&config, log.image());
             }
         }
     }

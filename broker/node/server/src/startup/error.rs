@@ -34,13 +34,12 @@ pub enum StartError {
          same object store as the other brokers"
     )]
     NoStore(String),
-    /// The broker reads the groups in tokens, but other nodes may be too old for that.
-    #[error(
-        "sasl.oauthbearer.groups.claim.name needs milena.version 9, because older nodes would ignore a DENY for a \
-         group. Start this broker without the key, upgrade all nodes, and run \"kafka-features.sh --bootstrap-server \
-         HOST:PORT upgrade --feature milena.version=9\". Then add the key"
-    )]
-    GroupsNeedUpgrade,
+    /// The cluster still runs a release from which no rolling upgrade is possible.
+    #[error("this node cannot start beside its cluster: {0}. Nothing was changed")]
+    OlderControllers(#[from] milena_controller::OlderControllers),
+    /// The active controller has not raised `milena.version` to a level at which this release works.
+    #[error("this broker opens no log: {0}")]
+    NotUpgraded(String),
     /// A disk failed.
     #[error(transparent)]
     Disk(#[from] DiskError),

@@ -4,14 +4,24 @@ use std::collections::BTreeMap;
 
 use milena_adoption::kraft;
 use milena_config::{
-    Advertised, INITIAL_CONTROLLERS, InitialController, Listener, ServerConfig, parse_initial_controllers,
+    Advertised, INITIAL_CONTROLLERS, InitialController, Listener, ServerConfig, Voter, parse_initial_controllers,
 };
-use milena_controller::{ControllerConfig, Endpoint, Endpoints, NodeId, QuorumBeginning};
+use milena_controller::{ControllerConfig, Endpoint, Endpoints, NodeId, QuorumBeginning, VoterAddress};
 use milena_storage::disk::Disk;
 use milena_storage::log_dir::MetaProperties;
 
 use super::StartError;
 use super::registration::host_name;
+
+/// Tells the controller where the others are: the voters, or else the bootstrap servers.
+pub(super) fn name_controllers(controller: &mut ControllerConfig, config: &ServerConfig) {
+    let voter = |voter: &Voter| VoterAddress { node_id: voter.node_id, host: voter.host.clone(), port: voter.port };
+    controller.voters = config.quorum.voters.iter().map(voter).collect();
+    if controller.voters.is_empty() {
+        let bootstrap = config.quorum.bootstrap_servers.iter();
+        controller.bootstrap_servers = bootstrap.map(|server| (server.host.clone(), server.port)).collect();
+    }
+}
 
 /// This controller's endpoint according to `controller.quorum.voters`.
 pub(super) fn configured(config: &ServerConfig) -> Endpoints {
@@ -20,7 +30,7 @@ pub(super) fn configured(config: &ServerConfig) -> Endpoints {
     Endpoints(vec![Endpoint { name: listener.name.clone(), host: me.host.clone(), port: me.port }])
 }
 
-/// Tells the controller how a dynamic quorum (KIP-853) begins and where the others are. `meta` is that of the metadata log dir.
+/// Tells the controller how a dynamic quorum (KIP-853) begins. `meta` is that of the metadata log dir.
 pub(super) fn describe(
     controller: &mut ControllerConfig,
     config: &ServerConfig,
@@ -28,8 +38,6 @@ pub(super) fn describe(
     disk: &dyn Disk,
 ) -> Result<(), StartError> {
     controller.endpoints = Endpoints(config.controller_listeners.iter().map(|it| endpoint(it, config)).collect());
-    let bootstrap = config.quorum.bootstrap_servers.iter();
-    controller.bootstrap_servers = bootstrap.map(|server| (server.host.clone(), server.port)).collect();
     controller.joins_by_itself = config.quorum.joins_by_itself;
     let Some(controllers) = meta.and_then(|meta| meta.other.get(INITIAL_CONTROLLERS)) else {
         // Kafka's own tool leaves only this file with --no-initial-controllers.

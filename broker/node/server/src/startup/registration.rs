@@ -17,8 +17,8 @@ use milena_storage::disk::Disk;
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
-use super::StartError;
 use super::log_dirs::random_uuid;
+use super::{StartError, upgrade};
 use crate::logging::lifecycle;
 use crate::replaced_metadata;
 use crate::server::BoundListener;
@@ -75,7 +75,8 @@ pub(super) async fn quarantine_own_metadata(
 }
 
 /// Registers this broker, and returns its broker epoch. The broker stays fenced, so it leads no partition before its
-/// logs are open.
+/// logs are open. It registers only when the cluster is upgraded: a new broker epoch would make the older release's
+/// last shutdown count as unclean.
 ///
 /// `previous_broker_epoch` is the epoch of the last run if it ended cleanly. Without it the controller assumes a crash, and
 /// this broker's replicas are no longer in sync or eligible to lead.
@@ -89,12 +90,16 @@ pub(super) async fn register(
 ) -> Result<i64, StartError> {
     let request = registration_request(config, controller, cluster_id, directory_ids, previous_broker_epoch, bound);
 
+    let time_limit = config.quorum.registration_timeout + upgrade::announce_wait(config, &controller.image());
     let mut began = Instant::now();
     let mut is_duplicate = false;
     loop {
-        let deadline = began + config.quorum.registration_timeout;
+        let deadline = began + time_limit;
         let call = (4, request.clone());
-        let submitted = controller.submit(call, deadline).await;
+        let submitted = match upgrade::wait_for_level(controller, deadline).await {
+            Ok(()) => controller.submit(call, deadline).await,
+            Err(error) => Err(error),
+        };
         match submitted {
             Ok(submitted) => match ResponseError::try_from_code(submitted.response.error_code) {
                 None => return Ok(submitted.response.broker_epoch),
@@ -176,8 +181,11 @@ async fn registration_error(controller: &Controller, error: SubmitError) -> Star
     {
         return StartError::Registration(failure.to_string());
     }
-    match controller.refusal() {
-        Some(reason) => StartError::Refused(reason),
+    if let Some(reason) = controller.refusal() {
+        return StartError::Refused(reason);
+    }
+    match controller.upgrade_obstacle().await {
+        Some(reason) => StartError::NotUpgraded(reason),
         None => StartError::Registration(error.to_string()),
     }
 }

@@ -81,6 +81,14 @@ pub(super) fn to_brokers(config: &ServerConfig) -> Result<Connector, StartError>
     }
 }
 
+/// How this node connects to controllers.
+pub(super) fn to_controllers(config: &ServerConfig) -> Result<Connector, StartError> {
+    match config.listener_of_controllers() {
+        Some(listener) => connector(config, listener, CONTROLLER_MECHANISM),
+        None => Ok(Connector::default()),
+    }
+}
+
 /// Refuses a broker whose security settings would prevent replication with the other brokers.
 pub(super) fn check_reaches_brokers(config: &ServerConfig, sasl: &Sasl) -> Result<(), StartError> {
     let listener = &config.inter_broker_listener_name;
@@ -90,9 +98,8 @@ pub(super) fn check_reaches_brokers(config: &ServerConfig, sasl: &Sasl) -> Resul
     Ok(config.tls.check_trusts_itself(listener)?)
 }
 
-/// Refuses a broker that reads the groups in tokens before all nodes can. Warns if a DENY for a group has no
-/// effect.
-pub(super) fn check_groups(config: &ServerConfig, image: &MetadataImage) -> Result<(), StartError> {
+/// Warns if a DENY for a group has no effect, or applies to more clients than it names.
+pub(super) fn warn_of_groups(config: &ServerConfig, image: &MetadataImage) {
     if image.ignores_group_acls()
         && !config.reads_groups()
         && let Some(acl) = image.acls.iter().find(|acl| acl.denies_group())
@@ -110,12 +117,6 @@ pub(super) fn check_groups(config: &ServerConfig, image: &MetadataImage) -> Resu
              clients. Set sasl.oauthbearer.groups.claim.name for all listeners of all nodes"
         );
     }
-
-    // A dedicated controller starts with its own copy of the metadata, whose level may be outdated.
-    if config.process_roles.broker && config.reads_groups() && !image.features.allows_group_acls() {
-        return Err(StartError::GroupsNeedUpgrade);
-    }
-    Ok(())
 }
 
 /// Names the ALLOWs that a higher level of `milena.version` will put in force.
@@ -143,10 +144,10 @@ pub(super) fn of_controller(
     config: &ServerConfig,
     sasl: &Sasl,
 ) -> Result<Vec<BoundListener>, StartError> {
-    if let Some(listener) = config.listener_of_controllers() {
-        listener.0.clone_into(&mut controller.listener_name);
-        controller.connector = connector(config, listener, CONTROLLER_MECHANISM)?;
+    if let Some((name, _)) = config.listener_of_controllers() {
+        name.clone_into(&mut controller.listener_name);
     }
+    controller.connector = to_controllers(config)?;
     let formatted = Arc::new(MetadataImage::from_records(&controller.bootstrap_records, 0, 0));
     let mut bound_listeners = Vec::new();
     for listener @ Listener { name, protocol, bind, port, .. } in &config.controller_listeners {
