@@ -23,6 +23,8 @@ use crate::{
 
 /// The annotation of StatefulSets and pods that holds their fixed values, as a JSON object of strings.
 const FIXED: &str = "milena/fixed";
+/// The first version that supports `milena.version` 9, as its major and minor number.
+const FIRST_ROLLING_VERSION: (u32, u32) = (0, 10);
 /// How long to retry until the API server responds, or until there is a quorum.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -50,6 +52,7 @@ pub(super) fn run(arguments: &Arguments, helm_release: Option<&str>) -> Result<(
         keeps_name(&with_retries(|| release::all_sets(&api))?, helm_release)?;
     }
     objects.sets.iter().chain(&objects.pods).try_for_each(|object| keeps_fixed_values(object, &arguments.fixed))?;
+    objects.pods.iter().try_for_each(|pod| can_be_rolled(pod, &objects.sets))?;
 
     let ids = objects.nodes(&arguments.release).into_iter().map(|pod| pod.id);
     let leaving: Vec<i32> = ids.filter(|id| *id >= FIRST_BROKER_ID + i32::from(arguments.brokers)).collect();
@@ -110,6 +113,28 @@ fn keeps_fixed_values(object: &Value, wanted: &[(String, String)]) -> Result<(),
     Ok(())
 }
 
+/// Refuses a pod of a release that needs a full stop. Only the tag of its image shows that. With a tag that is not a
+/// version, the first new pod refuses to start instead.
+fn can_be_rolled(pod: &Value, sets: &[Value]) -> Result<(), String> {
+    let containers = pod["spec"]["containers"].as_array().into_iter().flatten();
+    let image = containers.filter(|container| container["name"] == "milena").find_map(|it| it["image"].as_str());
+    let without_digest = image.and_then(|image| image.split('@').next()).unwrap_or_default();
+    let tag = without_digest.rsplit_once(':').map_or("", |(_, tag)| tag);
+    let mut numbers = tag.split('.').map(|number| number.parse::<u32>().ok());
+    let version = numbers.next().flatten().zip(numbers.next().flatten());
+    if version.is_none_or(|version| version >= FIRST_ROLLING_VERSION) {
+        return Ok(());
+    }
+
+    Err(format!(
+        "Cannot replace the pods one by one: {} runs Milena {tag}, and a rolling upgrade needs milena.version 9. No pod \
+         was replaced. Stop all nodes with \"kubectl scale statefulset {} --replicas=0\", wait until the pods are gone, \
+         and repeat the upgrade.",
+        name(pod),
+        sets.iter().map(name).collect::<Vec<_>>().join(" ")
+    ))
+}
+
 fn are_unused(arguments: &Arguments, leaving: &[i32], clusters: &[Cluster]) -> Result<(), String> {
     let (release, server) = (&arguments.release, &arguments.bootstrap_server);
     let in_use = leaving.iter().rev().filter(|id| clusters.iter().any(|cluster| cluster.in_use.contains(*id)));
@@ -153,6 +178,23 @@ mod tests {
         let earlier = json!({"metadata": {"annotations": {FIXED: r#"{"storage.size":"2Ti"}"#}}});
         assert_eq!(check(&earlier, "controllers.storage.size=2Ti"), Ok(()));
         assert!(check(&earlier, "controllers.storage.size=10Gi").is_err());
+    }
+
+    #[test]
+    fn pods_of_an_older_release_need_a_full_stop() {
+        let check = |image: &str| {
+            let containers = json!([{"name": "proxy", "image": "proxy:0.1.0"}, {"name": "milena", "image": image}]);
+            let sets = ["kafka", "kafka-broker"].map(|name| json!({"metadata": {"name": name}}));
+            can_be_rolled(&json!({"metadata": {"name": "kafka-0"}, "spec": {"containers": containers}}), &sets)
+        };
+        for image in ["milena:0.10.0-dev", "milena:1.0.0", "milena:latest", "registry:5000/milena", "milena@sha256:0"] {
+            assert_eq!(check(image), Ok(()), "{image}");
+        }
+        for image in ["milena:0.9.0", "registry:5000/milena:0.9.0@sha256:0"] {
+            let reason = check(image).unwrap_err();
+            assert!(reason.contains("kafka-0 runs Milena 0.9.0,"), "{reason}");
+            assert!(reason.contains("scale statefulset kafka kafka-broker --replicas=0"), "{reason}");
+        }
     }
 
     #[test]
