@@ -25,6 +25,7 @@ mod limits;
 mod local_cluster;
 mod min_isr;
 mod oauth_groups;
+mod older_controllers;
 mod other_setups;
 mod producers;
 #[path = "../replication/main.rs"]
