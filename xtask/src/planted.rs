@@ -88,6 +88,7 @@ fn build(table: &Table) -> Outcome<Built> {
         "--bin=simulate",
         "--bin=simulate-nodes",
         "--test=binary",
+        "--test=controller",
         "--test=in_process",
     ];
     let mut build = Built::optimising_command(&copy, &["build", "--locked", "--workspace"]);
