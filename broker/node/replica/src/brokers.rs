@@ -213,7 +213,7 @@ impl Brokers {
     }
 
     /// Fails if a different broker responds. A DNS cache may return an address that now belongs to another broker, and
-    /// the connection would outlive that stale entry. An earlier release responds with UNSUPPORTED_VERSION, and passes.
+    /// the connection would outlive that stale entry. An older Kafka broker responds with UNSUPPORTED_VERSION, and passes.
     async fn check_identity(&self, stream: &mut PeerStream, broker: i32) -> io::Result<Program> {
         let anonymous = kafka::api_versions_request();
         let cluster_id = StrBytes::from_string(self.cluster_id.clone());

@@ -297,7 +297,8 @@ impl Shared {
             return None;
         }
         let (mut log, log_dir) = partition.with_log_in_background(|log| (log.cleanable(), partition.log_dir()));
-        if self.node.image().features.replicas_report_compaction() {
+        // Kafka's replicas do not report how far they have compacted.
+        if !self.node.image().is_joined() {
             log = log.cleaned_everywhere_below(partition.published().cleaned_everywhere);
         }
         if !log.config().cleanup_policy.compact || log.config().is_retention_paused {

@@ -154,7 +154,7 @@ pub async fn report_new_leaders(node: &ReplicaNode, scope: &Scope) -> bool {
             return false;
         }
     }
-    // A controller of an earlier release raises no epoch.
+    // Kafka's controller raises no epoch.
     node.replicas.new_leaders(scope).is_empty()
 }
 

@@ -50,7 +50,7 @@ pub async fn run(node: Arc<ReplicaNode>, brokers: Arc<Brokers>, mut stop: watch:
 
         while duties.try_join_next().is_some() {}
         for (&leader, (load, tasks)) in &mut fetchers {
-            let count = lanes::count(&node, machine, leader, load);
+            let count = lanes::count(&node, machine, load);
             if tasks.len() == usize::from(count) && !may_be_stuck {
                 continue;
             }

@@ -57,11 +57,6 @@ impl<S: Sender> Batches<S> {
         response.await.ok()
     }
 
-    /// Sends an item at once, in a request of its own.
-    pub(super) async fn call_unbatched(&self, broker: i32, item: S::Item) -> Option<S::Response> {
-        self.sender.send(broker, vec![item]).await.pop()
-    }
-
     /// Sends batches to a broker until its queue is empty.
     async fn send_all(self: Arc<Self>, broker: i32) {
         while let Some(batch) = self.take(broker) {

@@ -81,12 +81,7 @@ impl RemoteBrokers {
             transaction_version: transaction_version as i8,
             transaction_number: number,
         };
-        let response = if self.replicas.image().features.takes_markers_together() {
-            self.markers.call(broker, marker).await
-        } else {
-            self.markers.call_unbatched(broker, marker).await
-        };
-        let Some(topics) = response.flatten() else {
+        let Some(topics) = self.markers.call(broker, marker).await.flatten() else {
             return all(partitions, ResponseError::NetworkException);
         };
 

@@ -261,9 +261,7 @@ fn source<'a>(context: &Context<'a>, request: &'a FetchRequest) -> Source<'a> {
         return Source::Leader;
     }
     let client = ClientMetadata { rack: &request.rack_id, listener: &context.connection.listener };
-    let has_choice = !client.rack.is_empty()
-        && context.node.settings().is_replica_selector_rack_aware
-        && context.node.followers.all_serve_consumers();
+    let has_choice = !client.rack.is_empty() && context.node.settings().is_replica_selector_rack_aware;
     Source::AnyReplica(has_choice.then_some(client))
 }
 

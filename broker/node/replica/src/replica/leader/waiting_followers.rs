@@ -81,9 +81,7 @@ struct State {
 pub struct FollowerSession {
     /// The session id in requests and responses.
     pub id: i32,
-    /// Whether consumers may read from this follower.
-    pub serves_consumers: bool,
-    /// Whether the follower understands partition responses that do not end its wait.
+    /// Whether the follower understands partition responses that do not end its wait. Kafka does not.
     pub keeps_waiting: bool,
     /// Set if the follower is a Kafka broker.
     pub positions: Option<Mutex<NamedPositions>>,
@@ -121,7 +119,6 @@ impl FollowerSession {
     pub(crate) fn new(id: i32, follower: &Replica, is_kafka: bool) -> Arc<Self> {
         Arc::new(Self {
             id,
-            serves_consumers: follower.serves_consumers || is_kafka,
             keeps_waiting: follower.keeps_waiting,
             positions: is_kafka.then(Mutex::default),
             deferred: Mutex::default(),

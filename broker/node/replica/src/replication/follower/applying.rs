@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_partition_core::{FetchOutcome, FetchPosition};
 use milena_protocol::TopicIdPartition;
-use milena_storage::Cuts;
 
 use super::messages::{PartitionResponse, PartitionResult};
 use crate::node::ReplicaNode;
@@ -38,9 +37,6 @@ pub(super) struct AppliedResponse {
     pub(super) partition: Arc<Partition>,
     pub(super) bytes: usize,
     pub(super) next_fetch: NextFetch,
-    /// The log's truncations before the response was applied. It is set only if the response does not name the position
-    /// that it was read for.
-    pub(super) cuts_before: Option<Cuts>,
 }
 
 /// When a partition may be fetched again.
@@ -102,14 +98,13 @@ impl ResponseToApply {
     }
 
     pub(super) async fn apply(self) -> AppliedResponse {
-        let cuts_before = self.response.read_for.is_none().then(|| self.partition.reader().cuts());
         let next_fetch = self.pass_to_partition().await;
         if next_fetch == NextFetch::AfterBackoff {
             // A retry must pass the throttle again.
             self.partition.set_fetch_admitted(false);
         }
         let Self { key, partition, bytes, .. } = self;
-        AppliedResponse { key, partition, bytes, next_fetch, cuts_before }
+        AppliedResponse { key, partition, bytes, next_fetch }
     }
 
     async fn pass_to_partition(&self) -> NextFetch {

@@ -124,13 +124,6 @@ impl BackgroundAppends {
         applied
     }
 
-    /// Waits until all tasks have ended.
-    pub(super) async fn finish(mut self) {
-        while !self.tasks.is_empty() {
-            self.next().await;
-        }
-    }
-
     fn note_slow(&mut self, log_dir: usize) {
         self.slow_until.insert(log_dir, Instant::now() + SLOW_FOR);
     }

@@ -60,7 +60,6 @@ impl Connection {
             ..Replica::NONE
         };
 
-        // With a limit of 0 bytes, a leader of an earlier release would send no batch at all.
         let response_bytes = settings.replica_fetch_response_max_bytes.max(1);
         let partition_bytes = settings.replica_fetch_max_bytes;
         let idle_wait_ms = settings.replica_socket_timeout_ms / IDLE_RESPONSES;

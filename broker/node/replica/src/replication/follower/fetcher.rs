@@ -50,8 +50,6 @@ struct PartitionStates {
     background: BackgroundAppends,
     backoffs: Backoffs,
     busy: BusyTime,
-    /// Whether a log was truncated while a leader of an earlier release may still send responses for its old end.
-    must_reconnect: bool,
 }
 
 /// Partitions whose last fetch failed, and when to fetch them again.
@@ -158,8 +156,7 @@ impl Fetcher {
         Duration::from_millis(self.node.settings().replica_fetch_backoff_ms.max(1) as u64)
     }
 
-    /// Fetches until the connection fails. Returns `Ok` when the SASL session or the throttle needs a new connection,
-    /// or when responses in flight could be mistaken for responses to later fetches.
+    /// Fetches until the connection fails. Returns `Ok` when the SASL session or the throttle needs a new connection.
     async fn follow(&self, mut connection: Connection) -> io::Result<()> {
         self.followed.mark_all_due();
         let mut states = PartitionStates {
@@ -171,10 +168,6 @@ impl Fetcher {
         let mut limits = quota.changes();
 
         loop {
-            if states.must_reconnect {
-                states.background.finish().await;
-                return Ok(());
-            }
             if connection.stream.is_expiring() {
                 return Ok(());
             }
@@ -326,15 +319,7 @@ impl Fetcher {
 
     /// Decides when a partition is fetched again, after its response was applied.
     fn on_applied(&self, applied: AppliedResponse, connection: &mut Connection, states: &mut PartitionStates) {
-        let AppliedResponse { key, partition, next_fetch, cuts_before, .. } = applied;
-        if let Some(cuts) = cuts_before
-            && !connection.is_kafka
-            && partition.reader().was_cut_since(cuts)
-        {
-            connection.in_flight.remove(&key);
-            states.must_reconnect = true;
-        }
-
+        let AppliedResponse { key, next_fetch, .. } = applied;
         match next_fetch {
             NextFetch::AtOnce => {
                 states.backoffs.reset(&key);
@@ -356,7 +341,7 @@ impl Fetcher {
         throttled: &mut Throttled,
         PartitionStates { again, background, backoffs, .. }: &mut PartitionStates,
     ) -> io::Result<AfterRequest> {
-        let reports_compaction = self.node.image().features.replicas_report_compaction();
+        let reports_compaction = !self.node.image().is_joined();
         let mut requests = Vec::new();
         let mut has_throttled = false;
         for partition in self.followed.take_due(std::mem::take(again), connection.partitions_max()) {

@@ -109,10 +109,6 @@ impl InFlightFetches {
 
     /// Returns the partition of a response, and the position that the response was read for. Returns `None` if the
     /// response belongs to an earlier fetch: the response to the newest fetch is still to come.
-    ///
-    /// A leader of an earlier release names only the leader epoch, so its response counts for the newest fetch. That is
-    /// safe while the log only grows: an earlier response then overlaps the log, or continues it. After a truncation,
-    /// the fetcher must reconnect.
     pub(super) fn match_response(&mut self, response: &PartitionResponse) -> Option<(Weak<Partition>, FetchPosition)> {
         let Entry::Occupied(mut entry) = self.open.entry(response.key) else { return None };
         let open = entry.get_mut();
@@ -122,7 +118,7 @@ impl InFlightFetches {
             return Some((entry.remove().partition, awaited));
         }
 
-        let read_for = response.read_for.unwrap_or(FetchPosition { leader_epoch: response.leader_epoch, ..awaited });
+        let read_for = response.read_for?;
         // If the leader has replaced this response's stream, the next response that it announces may never come.
         if read_for != awaited || response.next.is_some_and(|next| Some(next.stream) != open.sent.stream.id()) {
             return None;
@@ -169,14 +165,7 @@ mod tests {
 
     fn response(read_for: FetchPosition) -> PartitionResponse {
         let result = PartitionResult::Refused(ResponseError::NotLeaderOrFollower);
-        PartitionResponse {
-            key: KEY,
-            leader_epoch: read_for.leader_epoch,
-            read_for: Some(read_for),
-            keeps_waiting: false,
-            next: None,
-            result,
-        }
+        PartitionResponse { key: KEY, read_for: Some(read_for), keeps_waiting: false, next: None, result }
     }
 
     fn match_response(in_flight: &mut InFlightFetches, response: &PartitionResponse) -> Option<FetchPosition> {
@@ -251,10 +240,8 @@ mod tests {
     /// Kafka would otherwise send the same records with every response.
     #[test]
     fn after_a_row_of_kafka_the_partition_is_named_again_or_forgotten() {
-        let (in_flight, of_kafka) = (
-            &mut InFlightFetches::to_kafka(),
-            PartitionResponse { read_for: None, leader_epoch: -1, ..response(NEWEST) },
-        );
+        let (in_flight, of_kafka) =
+            (&mut InFlightFetches::to_kafka(), PartitionResponse { read_for: None, ..response(NEWEST) });
         send(in_flight, at(30), false);
         assert_eq!(match_response(in_flight, &of_kafka), Some(NEWEST));
         send(in_flight, at(40), false);
@@ -267,18 +254,5 @@ mod tests {
         send(in_flight, at(50), false);
         in_flight.remove(&KEY);
         assert_eq!(in_flight.take_forgotten(), [KEY]);
-    }
-
-    #[test]
-    fn a_row_of_an_earlier_release_counts_for_the_newest_fetch_of_its_epoch() {
-        let mut in_flight = with_one_fetch();
-        assert_eq!(
-            match_response(&mut in_flight, &PartitionResponse { read_for: None, leader_epoch: 1, ..response(NEWEST) }),
-            None
-        );
-        assert_eq!(
-            match_response(&mut in_flight, &PartitionResponse { read_for: None, ..response(NEWEST) }),
-            Some(NEWEST)
-        );
     }
 }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_metadata::image::FETCH_LANES;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
@@ -64,13 +63,9 @@ impl Load {
     }
 }
 
-/// `num.replica.fetchers`. Without it, one fetcher while that keeps up, and else as many as the machine allows. A leader
-/// of an earlier release has one session for each follower.
-pub(in crate::replication) fn count(node: &ReplicaNode, machine: Machine, leader: i32, load: &Load) -> u8 {
+/// `num.replica.fetchers`. Without it, one fetcher while that keeps up, and else as many as the machine allows.
+pub(in crate::replication) fn count(node: &ReplicaNode, machine: Machine, load: &Load) -> u8 {
     let (image, settings) = (node.image(), node.settings());
-    if !image.runs_kafka(leader) && !image.brokers.get(leader).is_some_and(|broker| broker.has_feature(FETCH_LANES)) {
-        return 1;
-    }
     // Fenced brokers count too, so that the failure of one does not restart the fetchers of the others.
     let most = machine.default_count(image.brokers.len(), settings.replica_fetch_response_max_bytes);
     let default = if load.demand.lock().needs_several() { most } else { 1 };

@@ -21,7 +21,7 @@ use milena_protocol::fetch_response::{
     CLEANED_EVERYWHERE, CONTINUATION, Continuation, GAP_END, KEEPS_WAITING, READ_FOR,
 };
 use milena_protocol::wire::{Encoding, Reader, WireError};
-use milena_protocol::{LeaderEpoch, Offset, TopicIdPartition};
+use milena_protocol::{Offset, TopicIdPartition};
 use milena_storage::leader_epochs::EpochEndOffset;
 use uuid::Uuid;
 
@@ -130,9 +130,7 @@ pub(super) fn encode_request(
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct PartitionResponse {
     pub(super) key: TopicIdPartition,
-    /// The leader epoch in the request.
-    pub(super) leader_epoch: LeaderEpoch,
-    /// The position that the leader has read from. Kafka and earlier releases do not send it.
+    /// The position that the leader has read from. Kafka does not send it.
     pub(super) read_for: Option<FetchPosition>,
     /// Whether the fetch of this partition is still pending at the leader.
     pub(super) keeps_waiting: bool,
@@ -237,7 +235,7 @@ fn decode_partition(frame: &Bytes, body: &mut Reader<'_>, topic: Uuid) -> Result
         fetch_offset,
         last_fetched_epoch,
     });
-    // Kafka and earlier releases do not name their gaps either.
+    // Kafka does not name its gaps either.
     let gap_end = if read_for.is_some() { gap_end } else { Offset::MAX };
     let result = match (ResponseError::try_from_code(error_code), diverging.filter(|end| end.end_offset >= 0)) {
         (Some(ResponseError::OffsetOutOfRange), _) if log_start_offset.min(high_watermark) < 0 => {
@@ -252,14 +250,7 @@ fn decode_partition(frame: &Bytes, body: &mut Reader<'_>, topic: Uuid) -> Result
             PartitionResult::Records { records, high_watermark, log_start_offset, gap_end, cleaned_everywhere }
         }
     };
-    Ok(PartitionResponse {
-        key: TopicIdPartition::new(topic, index),
-        leader_epoch,
-        read_for,
-        keeps_waiting,
-        next,
-        result,
-    })
+    Ok(PartitionResponse { key: TopicIdPartition::new(topic, index), read_for, keeps_waiting, next, result })
 }
 
 #[cfg(test)]
@@ -307,7 +298,6 @@ mod tests {
         let read_for = Some(FetchPosition { leader_epoch: 2, fetch_offset: 5, last_fetched_epoch: 1 });
         let expected = PartitionResponse {
             key: TopicIdPartition::new(Uuid::from_u128(7), 3),
-            leader_epoch: 2,
             read_for,
             keeps_waiting: true,
             next,
@@ -329,7 +319,7 @@ mod tests {
         };
         let read_for = Some(Diverging { epoch: 1, end_offset: 5 });
         assert_eq!(result_of(SentPartition { read_for, ..partition(0) }), records(0));
-        assert_eq!(result_of(partition(0)), records(Offset::MAX), "an earlier release may have any gap");
+        assert_eq!(result_of(partition(0)), records(Offset::MAX), "Kafka may have any gap");
         let diverging = SentPartition { diverging_epoch: Some(Diverging { epoch: 2, end_offset: 6 }), ..partition(0) };
         let end = EpochEndOffset { leader_epoch: 2, end_offset: 6 };
         assert_eq!(result_of(diverging), PartitionResult::Other(FetchOutcome::Diverging(end)));

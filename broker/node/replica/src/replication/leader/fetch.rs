@@ -280,7 +280,7 @@ impl PendingFetch {
         entry.response.log_start_offset = fetched.log_start_offset;
         entry.response.gap_end = fetched.gap_end;
         let cleaned_everywhere = partition.published().cleaned_everywhere;
-        if cleaned_everywhere > 0 && node.image().features.replicas_report_compaction() {
+        if cleaned_everywhere > 0 && !node.image().is_joined() {
             entry.response.cleaned_everywhere = cleaned_everywhere;
         }
 

@@ -90,11 +90,6 @@ impl FollowerSessions {
         Ok(Arc::clone(session))
     }
 
-    /// Whether consumers may read from every follower. This is false while a follower runs an older release.
-    pub fn all_serve_consumers(&self) -> bool {
-        self.state.lock().1.values().all(|session| session.serves_consumers)
-    }
-
     /// Ends all sessions and their waits at shutdown.
     pub fn end(&self) {
         for session in std::mem::take(&mut self.state.lock().1).values() {
@@ -133,7 +128,6 @@ mod tests {
         let open = |epoch, given_up| sessions.begin((&kafka(epoch), true), given_up, INITIAL_EPOCH).unwrap();
         let opened = [open(5, 0), open(5, 0), open(5, 0)];
         let living = || opened.each_ref().map(|session| session.is_newest(INITIAL_EPOCH));
-        assert!(sessions.all_serve_consumers());
 
         open(5, opened[1].id);
         assert_eq!(living(), [true, false, true]);

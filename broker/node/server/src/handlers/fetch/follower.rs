@@ -5,7 +5,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_metadata::image::FETCH_PROOF;
 use milena_protocol::fetch_request::FetchRequest;
 use milena_protocol::fetch_response::FetchResponse;
 use milena_replica::fetch::session::INITIAL_EPOCH;
@@ -23,7 +22,7 @@ use crate::node::Node;
 const REPLICA_STATE: i16 = 15;
 
 /// Whether the request comes from a registered broker. A client that posed as a follower could make the leader acknowledge
-/// records that are not replicated (CVE-2018-1288).
+/// records that are not replicated (CVE-2018-1288). Only a Kafka broker of a joined cluster need not prove its identity.
 pub(super) fn is_follower(context: &Context<'_>, request: &FetchRequest) -> bool {
     let (replica, image) = (&request.replica, context.node.image());
     let Some(broker) = image.brokers.get(replica.id) else { return false };
@@ -32,12 +31,12 @@ pub(super) fn is_follower(context: &Context<'_>, request: &FetchRequest) -> bool
     context.version >= REPLICA_STATE
         && broker.id != context.node.id
         && broker.epoch <= replica.epoch
-        && (is_proven || !(broker.has_feature(FETCH_PROOF) || image.is_left_by_kafka(broker)))
+        && (is_proven || image.runs_kafka(broker.id))
 }
 
 pub(super) async fn handle(context: &Context<'_>, request: FetchRequest) -> Reply {
     let node = context.node;
-    let is_kafka = request.replica.incarnation_id.is_none() && node.image().is_joined();
+    let is_kafka = request.replica.incarnation_id.is_none();
     let session = match node.followers.begin((&request.replica, is_kafka), request.session_id, request.session_epoch) {
         Ok(session) => session,
         Err(error) => return respond(context, FetchResponse { error_code: error.code(), ..FetchResponse::default() }),
