@@ -17,8 +17,6 @@ pub struct OldLog {
     pub committed_end: Offset,
     /// The replica that was added in its place; -1 if none was.
     pub successor: i32,
-    /// Whether the metadata records losses. Below `milena.version` 7 only the replica that has given records up knows them.
-    pub are_losses_recorded: bool,
 }
 
 /// The next step for an old log.
@@ -43,13 +41,10 @@ pub fn needs_check(added_in: Option<LeaderEpoch>, partition: &PartitionRegistrat
 }
 
 impl OldLog {
-    /// `peers` are the assigned replicas. After the comparison, the caller must also call [`OldLog::has_lost_records`].
+    /// `peers` are the in-sync replicas. After the comparison, the caller must also call [`OldLog::has_lost_records`].
     pub fn next_step(&self, partition: &PartitionRegistration, peers: &[Peer]) -> Check {
         let logs =
             || peers.iter().filter(|peer| peer.is_in_sync).filter_map(|peer| Some((peer.id, peer.log.as_ref()?)));
-        if !self.are_losses_recorded && peers.iter().any(|peer| peer.log.is_none()) {
-            return Check::Wait;
-        }
 
         let has_passed_over = partition.partial_election_epoch >= 0;
         let leader = logs().find(|(id, _)| *id == partition.leader && has_passed_over);
@@ -91,7 +86,7 @@ mod tests {
     use super::*;
     use crate::peer::tests::{all, sound};
 
-    const OLD: OldLog = OldLog { offsets: 10..50, committed_end: 50, successor: 3, are_losses_recorded: true };
+    const OLD: OldLog = OldLog { offsets: 10..50, committed_end: 50, successor: 3 };
 
     fn partition(
         leader: i32,
@@ -125,18 +120,6 @@ mod tests {
                 assert_eq!(needs_check(added_in, &partition(leader, election, integrity)), !is_spared);
             }
         }
-    }
-
-    /// The new replica begins after the lost records, so a comparison with it says "equal".
-    #[test]
-    fn below_level_7_every_replica_must_say_what_it_has_given_up() {
-        let (old, partition) =
-            (OldLog { are_losses_recorded: false, ..OLD }, partition(3, -1, PartitionIntegrity::default()));
-        let mut giver = Peer { is_in_sync: false, ..sound(2, false) };
-        assert_eq!(old.next_step(&partition, &[giver.clone(), sound(3, false)]), Check::Compare(3));
-        giver.log.iter_mut().for_each(|log| log.lost = 0..15);
-        assert_eq!(old.lost_offsets(&partition, &[giver.clone(), sound(3, false)]), 10..15);
-        assert_eq!(old.next_step(&partition, &[Peer { log: None, ..giver }, sound(3, false)]), Check::Wait);
     }
 
     #[test]
@@ -173,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_log_that_is_longer_than_that_of_an_unclean_leader_is_quarantined() {
-        let longer = OldLog { offsets: 10..70, committed_end: 60, successor: -1, ..OLD };
+        let longer = OldLog { offsets: 10..70, committed_end: 60, successor: -1 };
         let unclean = partition(2, 4, PartitionIntegrity::default());
         assert_eq!(longer.next_step(&unclean, &[sound(2, false)]), Check::HasLost(50..60));
     }

@@ -23,7 +23,7 @@ pub struct Peer {
 pub struct PeerLog {
     /// From the first record to the log end offset.
     pub offsets: Range<Offset>,
-    /// Its last leader epochs. An older broker sends none.
+    /// Its last leader epochs.
     pub epochs: Epochs,
     /// The records below this offset were deleted or declared lost. It is below the first record if the oldest segments
     /// are lost.

@@ -75,10 +75,7 @@ pub enum Obstacle {
     )]
     AwaitsBroker(i32),
     /// The controller is about to elect another replica.
-    #[error(
-        "this replica cannot be repaired while it is the leader. With milena.version 7 or later, a replica that has \
-        all records takes over as the leader"
-    )]
+    #[error("this replica cannot be repaired while it is the leader. A replica that has all records will take over")]
     StillLeads,
     /// Only the operator can accept a loss.
     #[error(

@@ -20,7 +20,7 @@ pub struct Integrity {
     pub corrupt: BTreeMap<Offset, String>,
     /// How the log differs from those of its peers.
     pub difference: Option<Difference>,
-    /// Offsets that it has given up below `milena.version` 7, until the metadata records them.
+    /// Lost offsets that an older release has stored here. They are kept until the metadata records them.
     pub given_up: Range<Offset>,
 }
 

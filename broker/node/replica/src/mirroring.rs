@@ -72,8 +72,8 @@ pub async fn follow_source_start(
     partition.delete_records(start, Reason::SourceStart).await.map(drop)
 }
 
-/// A range that covers the offsets of a partition that are declared lost. Below `milena.version` 7, only the broker
-/// that declared them knows them.
+/// A range that covers the offsets of a partition that are declared lost. It includes those that this broker has
+/// stored and not reported yet.
 pub fn lost_offsets(node: &ReplicaNode, topic_id: Uuid, index: i32) -> Range<Offset> {
     let host = node.replicas.host();
     let given_up = host.integrity.of(TopicIdPartition::new(topic_id, index), |it| it.given_up.clone());

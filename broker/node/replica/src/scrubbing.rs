@@ -11,8 +11,7 @@
 //! condition  describes a replica's log for such a plan
 //! ```
 //!
-//! Reads happen on threads of low priority, without the append lock. Below `milena.version` 5 only the rebuild of a
-//! diverged log sends requests. A joined broker sends none.
+//! Reads happen on threads of low priority, without the append lock. A joined broker sends no requests.
 
 mod api;
 mod compare;

@@ -121,10 +121,6 @@ impl PartitionState {
             return self.without_loss(Way::Wait);
         }
 
-        let way = match way {
-            Way::DeclareLost(_) if !self.may_declare_lost => Way::RaiseVersion,
-            way => way,
-        };
         let start_first = if loss.is_nothing() { Vec::new() } else { self.absent() };
         Plan { way, loss, start_first, leader_epoch: self.leader_epoch }
     }

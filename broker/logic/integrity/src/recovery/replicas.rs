@@ -17,7 +17,7 @@ pub struct PartitionState {
     pub last_leader: Option<i32>,
     /// The partition's leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// Whether `milena.version` allows to declare records lost.
+    /// Always true. The tool of the previous release cannot decode a response without this field.
     pub may_declare_lost: bool,
     /// In the order of the assignment.
     pub replicas: Vec<Replica>,
@@ -41,7 +41,7 @@ pub struct Replica {
 pub enum Condition {
     /// Its broker is fenced or stopping.
     Down,
-    /// Its broker counts as running, but has not responded. It may run an older release.
+    /// Its broker counts as running, but has not responded.
     Silent,
     /// Its broker runs, and cannot read the log for this reason.
     Unreadable(String),

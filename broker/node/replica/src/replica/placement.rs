@@ -72,8 +72,8 @@ impl Replicas {
                         continue;
                     }
                     _ if broker.has_online_directory(assigned) => LOST_DIRECTORY,
-                    // The replica must leave the ELR before it gets an empty log. A controller of an older release does
-                    // not read loss reports.
+                    // The replica must leave the ELR before it gets an empty log. Kafka's controller reads no loss
+                    // reports, and a renamed log causes none.
                     None if registration.has_leader()
                         && registration.elr.contains(&self.host.id)
                         && self.host.integrity.of(TopicIdPartition::new(topic.id, *index), Integrity::has_no_log) =>

@@ -82,10 +82,10 @@ impl Replicas {
             let is_passed_over = former.is_some_and(|it| it.integrity.passed_over.contains(&self.host.id));
             let committed_end =
                 if is_passed_over { partition.reader().log_end_offset() } else { partition.high_watermark() };
-            let is_newcomer =
-                image.features.records_integrity() && former.is_some_and(|it| it.is_newcomer(self.host.id));
+            let is_newcomer = former.is_some_and(|it| it.is_newcomer(self.host.id));
             let added_in = if is_newcomer { partition.repair_state.added_in() } else { None };
-            let has_records = image.features.checks_replicas() && partition.reader().log_start_offset() < committed_end;
+            // A joined broker cannot compare logs.
+            let has_records = !image.is_joined() && partition.reader().log_start_offset() < committed_end;
             let successor = known
                 .filter(|after| has_records && milena_integrity::needs_check(added_in, after))
                 .map(|after| former.map_or(-1, |former| reassigned_logs::successor(former, after, self.host.id)));

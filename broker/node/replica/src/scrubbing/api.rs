@@ -47,7 +47,7 @@ pub(super) enum Operation {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Job {
     Digest(Question, Urgency),
-    /// Describes the log for the plan of a recovery. It reads the corrupt segments. An older broker rejects it.
+    /// Describes the log for the plan of a recovery. It reads the corrupt segments.
     Describe,
     /// Repairs the known defects of the replica's log.
     #[serde(rename = "Heal")]
@@ -65,7 +65,7 @@ pub(super) enum Urgency {
     /// `log.scrub.max.bytes.per.second` applies.
     Scheduled,
     Now,
-    /// `log.repair.max.bytes.per.second` applies. It needs `milena.version` 7.
+    /// `log.repair.max.bytes.per.second` applies.
     Check,
 }
 
@@ -90,7 +90,7 @@ pub(super) struct Status {
     pub(super) log_start_offset: Offset,
     /// The former log start offset, if the log has lost its oldest segments.
     pub(super) lost_from: Option<Offset>,
-    /// The offsets that the replica's broker knows to be lost. Release 0.7.0 sends only their end.
+    /// The offsets that the replica's broker knows to be lost.
     pub(super) given_up_start: Offset,
     pub(super) given_up_end: Offset,
     /// The offsets of the segments that its compacted log has lost.

@@ -120,15 +120,12 @@ impl Scrubber {
         else {
             return Ok(None);
         };
-        if !self.is_enabled() {
-            return Err("comparing it with the current replicas needs milena.version 5 or higher".to_owned());
-        }
+        self.require_enabled()?;
 
         let old = OldLog {
             offsets: marker.log_start_offset..marker.log_end_offset,
             committed_end: marker.high_watermark,
             successor: marker.successor,
-            are_losses_recorded: image.features.records_integrity(),
         };
         let lost = |offsets| {
             Ok(Some(Kept {
@@ -136,15 +133,13 @@ impl Scrubber {
                 is_alarm: true,
             }))
         };
-        let brokers = if old.are_losses_recorded { &registration.isr } else { &registration.replicas };
-        let mut peers = self.peers(log.partition_id, registration, brokers).await;
+        let mut peers = self.peers(log.partition_id, registration, &registration.isr).await;
         let broker = match old.next_step(registration, &peers) {
             Check::Compare(broker) => broker,
             Check::HasLost(offsets) => return lost(offsets),
-            Check::Wait if old.are_losses_recorded => {
+            Check::Wait => {
                 return Err("every in-sync replica is either not responding or missing some of its segments".to_owned());
             }
-            Check::Wait => return Err("a replica is not responding, or is missing its oldest segments".to_owned()),
         };
 
         let status = Status {
@@ -159,7 +154,7 @@ impl Scrubber {
         let parties = [Party::Old(Arc::clone(&copy.reader), status), Party::Replica(broker)];
         let offsets = marker.log_start_offset..marker.high_watermark;
         let is_compacted = marker.is_compacted && self.node.replicas.is_compacted(&image, log.partition_id.topic_id);
-        let urgency = if image.features.records_integrity() { Urgency::Check } else { Urgency::Scheduled };
+        let urgency = Urgency::Check;
         let comparison =
             Comparison { partition_id: log.partition_id, parties: &parties, offsets, is_compacted, urgency };
         // The comparison of keys ends at the lower last stable offset, because later records may still be aborted.

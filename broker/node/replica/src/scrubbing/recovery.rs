@@ -43,7 +43,6 @@ impl Scrubber {
                 None => Err((ResponseError::UnsupportedVersion, "Every partition has a leader.".to_owned())),
             };
         }
-        self.require_plans().map_err(|message| (ResponseError::UnsupportedVersion, message.to_owned()))?;
         let Request::Partition { id, topic, partition, execute } = request else {
             return Ok(Response::Waiting(self.waiting_partitions()));
         };
@@ -60,17 +59,6 @@ impl Scrubber {
         let response = self.recoveries.wait(id, Box::pin(work)).await;
         let response = response.map_err(|busy| (ResponseError::RequestTimedOut, busy.to_string()))?;
         Ok(response.unwrap_or(Response::Running))
-    }
-
-    fn require_plans(&self) -> Result<(), &'static str> {
-        if !self.is_enabled() {
-            return Err(
-                "The brokers cannot compare their replicas below milena.version 5. Raise it with: milena features \
-                upgrade --feature milena.version=7. Or accept an unknown loss, and run kafka-leader-election.sh \
-                --election-type unclean.",
-            );
-        }
-        Ok(())
     }
 
     fn waiting_partitions(&self) -> Vec<(String, Vec<i32>)> {
@@ -119,7 +107,7 @@ impl Scrubber {
             leader: partition.has_leader().then_some(partition.leader),
             last_leader: partition.last_known_leader(),
             leader_epoch: partition.leader_epoch,
-            may_declare_lost: image.features.records_integrity(),
+            may_declare_lost: true,
             replicas: join_all(partition.replicas.iter().map(|id| replica(*id))).await,
         })
     }
@@ -142,7 +130,7 @@ impl Scrubber {
     ) -> Result<Response, String> {
         let state = self.partition_state(partition_id).await?;
         let mut plan = state.plan();
-        // A broker of an older release cannot describe its replica. That matters only if the partition waits.
+        // A broker that does not respond matters only if the partition waits.
         let image = self.node.image();
         let waits = image
             .topics

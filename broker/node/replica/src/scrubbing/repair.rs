@@ -125,7 +125,7 @@ impl Scrubber {
             pauses.retain(|_, (pause, end)| end.is_none_or(|end| end.elapsed() < *pause * 4));
 
             let mut work = table.all();
-            work.retain(|_, it| it.has_work() && (self.is_enabled() || !it.integrity.may_replicate()));
+            work.retain(|_, it| it.has_work() && self.is_enabled());
             for partition_id in work.keys().copied() {
                 let (_, end) = pauses.entry(partition_id).or_insert((Duration::ZERO, Some(Instant::now())));
                 if end.take_if(|end| *end <= Instant::now()).is_some() {
@@ -141,8 +141,7 @@ impl Scrubber {
             }
 
             if work.is_empty() && attempts.is_empty() {
-                // The feature level may rise meanwhile.
-                _ = timeout(Duration::from_mins(1), table.has_work.notified()).await;
+                table.has_work.notified().await;
             }
             // This delay lets the leader of a scrub request the repair first, so that it can report the repair.
             sleep(PAUSE / 2).await;
@@ -340,7 +339,7 @@ impl Scrubber {
         let deadline = Instant::now() + WAIT_MAX;
         loop {
             let facts = self.gather_facts(target).await?;
-            let awaits_election = self.node.image().features.records_integrity() && Instant::now() < deadline;
+            let awaits_election = Instant::now() < deadline;
             match decide(facts.situation(self.node.id)) {
                 Ok(decided) => return Ok((facts, decided)),
                 Err(milena_integrity::Obstacle::StillLeads) if awaits_election => sleep(POLL_INTERVAL).await,

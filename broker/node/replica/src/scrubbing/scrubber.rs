@@ -84,22 +84,17 @@ impl Scrubber {
         crate::env::spawn_blocking(turn, move || replicas.store_integrity()).await.unwrap_or(false)
     }
 
+    /// False in a joined broker, because Kafka does not serve ReplicaCheck.
     pub(super) fn is_enabled(&self) -> bool {
-        self.node.image().features.checks_replicas()
+        !self.node.image().is_joined()
     }
 
     /// Fails with a message for the operator if replicas cannot be compared or repaired.
     pub(super) fn require_enabled(&self) -> Result<(), String> {
         if self.is_enabled() {
-            Ok(())
-        } else if self.node.image().is_joined() {
-            Err("Replicas cannot be compared or repaired under Apache Kafka's controllers. See docs/joining.md"
-                .to_owned())
-        } else {
-            Err("The comparison of replicas needs milena.version 5. Raise it with: milena features upgrade --feature \
-                 milena.version=5"
-                .to_owned())
+            return Ok(());
         }
+        Err("Replicas cannot be compared or repaired under Apache Kafka's controllers. See docs/joining.md".to_owned())
     }
 
     /// Sends a request to another broker. Fails at once when this broker shuts down. Cancel-safe.

@@ -72,9 +72,7 @@ impl Scrubber {
 
     async fn handle(self: &Arc<Self>, partition_id: TopicIdPartition, operation: Operation) -> Reply {
         let (holds, done) = (&self.host().holds, || CheckResponse::Done(Vec::new()));
-        if matches!(operation, Operation::Piece(_) | Operation::Note(_) | Operation::Job(..)) {
-            self.require_enabled()?;
-        }
+        self.require_enabled()?;
         match operation {
             Operation::Status => self.status(partition_id).await.map(CheckResponse::Status),
             Operation::Piece(wanted) => self.piece(partition_id, wanted).await.map(CheckResponse::Piece),

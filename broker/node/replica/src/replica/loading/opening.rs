@@ -241,24 +241,18 @@ impl Replicas {
         }
 
         // A joined broker keeps the evidence, and withholds the replica until the operator has replaced it.
-        let can_be_repaired =
-            image.features.checks_replicas() || (image.is_joined() && registration.replicas.len() > 1);
+        let can_be_repaired = !image.is_joined() || registration.replicas.len() > 1;
         if !can_be_repaired && let Some(first) = reader.lost_from() {
-            let reason = if image.is_joined() {
-                "There is no other replica"
-            } else {
-                "A repair from other replicas needs milena.version 5 or higher, but this cluster has a lower version"
-            };
             tracing::warn!(
                 target: "kafka.log.LogManager",
-                "The oldest segments of {} are missing, so this replica has lost the offsets {first} to {}. {reason} \
-                 (see docs/recovery.md)",
+                "The oldest segments of {} are missing, so this replica has lost the offsets {first} to {}. There is \
+                 no other replica (see docs/recovery.md)",
                 log.topic_partition(), reader.log_start_offset() - 1
             );
             log.give_up_below(Offset::MAX)?;
         }
         if let Some(before) = reader.before_vanished().first()
-            && (!can_be_repaired || registration.replicas.len() == 1)
+            && registration.replicas.len() == 1
         {
             tracing::error!(
                 target: "kafka.log.LogManager",
@@ -280,7 +274,7 @@ impl Replicas {
             self.host.change_findings(partition_id, |findings| {
                 findings.is_offline = false;
                 findings.refused_in = None;
-                if image.is_joined() && !can_be_repaired {
+                if !can_be_repaired {
                     // No check would remove the entries, and they stop compaction. A read finds what is still corrupt.
                     findings.integrity.corrupt.clear();
                 }

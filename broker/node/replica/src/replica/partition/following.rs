@@ -220,7 +220,8 @@ impl Partition {
         now: Timestamp,
         write_checkpoints: impl Fn() -> Result<(), StorageError>,
     ) -> Result<(), PartitionError> {
-        if self.host.newest_image().features.rebuilds_diverged_logs() {
+        // Kafka does not serve the requests of a rebuild.
+        if !self.host.newest_image().is_joined() {
             self.diverge();
             return Ok(());
         }

@@ -46,10 +46,10 @@ impl Partition {
 
     /// Whether the leader's response, which demands a truncation to `offset`, shows that the log has diverged.
     pub(super) fn diverges_at(&self, log: &Log, mut offset: Offset, response: FetchOutcome) -> bool {
-        // A Kafka broker or an earlier release may lack a compacted epoch without any loss.
+        // A Kafka broker may lack a compacted epoch without any loss.
         let image = self.host.newest_image();
         if let FetchOutcome::Diverging(epoch) = response
-            && !image.features.keeps_compacted_epochs()
+            && image.is_joined()
         {
             offset = offset.max(epoch.end_offset);
         }

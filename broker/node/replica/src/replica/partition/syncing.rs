@@ -76,14 +76,14 @@ impl Partition {
         }
     }
 
-    /// An earlier release would not remove the marker, so it is written only at the required feature level.
+    /// A joined broker writes no marker: Kafka's controller has no use for it, and a Kafka broker would not remove it.
     fn needs_synced_mark(&self, log: &Log) -> bool {
         if !log.lacks_synced_mark() {
             return false;
         }
         let image = self.host.newest_image();
         let registration = image.topics.partition_by_id(self.topic_id, self.topic_partition.partition);
-        image.features.elects_by_witnesses()
+        !image.is_joined()
             && registration.is_some_and(|it| it.replicas.len() > 1 && it.has_leader() && it.isr.contains(&self.host.id))
     }
 

@@ -182,7 +182,7 @@ impl Partition {
         let high_watermark = if keeps_last { high_watermark.min(log.log_end_offset() - 1) } else { high_watermark };
 
         let mut tiered_end = tier.end();
-        if !is_behind && self.host.newest_image().features.checks_replicas() {
+        if !is_behind {
             let (_, wanted_end) = log.locally_expired(now, high_watermark, tiered_end)?;
             let verified_end =
                 self.tier_state.request_verification(wanted_end.filter(|end| *end > log.log_start_offset()));
@@ -206,7 +206,6 @@ impl Partition {
         has_last_copies
             && !self.tier_state.is_verified(start)
             && self.remote().is_ok()
-            && self.host.newest_image().features.checks_replicas()
             && !self.directory().health.is_full()
             && self.tier_state.request_verification(Some(start)) < start
     }

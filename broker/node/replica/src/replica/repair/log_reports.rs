@@ -118,10 +118,14 @@ impl Replicas {
         if registration.is_newcomer(self.host.id) { Trust::Doubtful } else { trust }
     }
 
-    /// The reports about replicas whose integrity the metadata does not show yet.
+    /// The reports about replicas whose integrity the metadata does not show yet. Kafka's controller takes none.
     pub(crate) fn integrity_reports(&self, scope: &Scope) -> Vec<IntegrityReport> {
         let (image, id, mut reports) = (self.image(), self.host.id, Vec::new());
-        for topic in scope.topics(&image).into_iter().filter(|_| image.features.records_integrity()) {
+        if image.is_joined() {
+            return reports;
+        }
+
+        for topic in scope.topics(&image) {
             for (index, registration) in topic.partitions.iter().filter(|(_, it)| it.replicas.contains(&id)) {
                 let topic_id_partition = TopicIdPartition::new(topic.id, *index);
                 let known = &registration.integrity;

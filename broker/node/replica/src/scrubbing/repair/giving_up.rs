@@ -33,12 +33,6 @@ impl Scrubber {
         let state = self.partition_state(target.partition_id).await.map_err(RepairError::cheap)?;
         let better = state.better_than_giving_up(self.node.id);
         let (facts, ()) = self.decide(target, |situation| situation.may_give_up(better)).await?;
-        if !self.node.image().features.records_integrity() {
-            return Err(RepairError::cheap(
-                "records cannot be declared lost at this milena.version, because other replicas that still have these \
-                 records would delete them: raise milena.version to 7 first",
-            ));
-        }
 
         let lost = facts.integrity.lost_head.clone();
         if !lost.is_empty() && facts.registration.leader == self.node.id {
@@ -147,23 +141,17 @@ impl Scrubber {
         Ok(self.report(target, all, &message, reason, true))
     }
 
-    /// Records the loss in the metadata, so that every follower of this broker knows it. Below `milena.version` 7, the
-    /// loss is stored only on this broker.
+    /// Records the loss in the metadata, so that every follower of this broker knows it.
     async fn record_loss(&self, target: &Target, lost: &Range<Offset>) -> Result<(), RepairError> {
-        let is_recorded = if self.node.image().features.records_integrity() {
-            let TopicIdPartition { topic_id, partition: partition_id } = target.partition_id;
-            let report = IntegrityReport { topic_id, partition_id, is_complete: false, lost: lost.clone() };
-            let request = IntegrityReport::request(self.node.id, self.node.broker_epoch, &[report]);
-            // The metadata shows whether the request has succeeded.
-            _ = self.node.submit((0, request), TIMEOUT).await;
+        let TopicIdPartition { topic_id, partition: partition_id } = target.partition_id;
+        let report = IntegrityReport { topic_id, partition_id, is_complete: false, lost: lost.clone() };
+        let request = IntegrityReport::request(self.node.id, self.node.broker_epoch, &[report]);
+        // The metadata shows whether the request has succeeded.
+        _ = self.node.submit((0, request), TIMEOUT).await;
 
-            let image = self.node.image();
-            image.topics.partition_by_id(topic_id, partition_id).is_some_and(|it| it.integrity.has_recorded(lost))
-        } else {
-            self.host()
-                .change_findings(target.partition_id, |it| it.integrity.given_up = cover(&it.integrity.given_up, lost));
-            self.store_integrity().await
-        };
+        let image = self.node.image();
+        let is_recorded =
+            image.topics.partition_by_id(topic_id, partition_id).is_some_and(|it| it.integrity.has_recorded(lost));
         if is_recorded { Ok(()) } else { Err(RepairError::cheap("the lost offsets cannot be recorded")) }
     }
 

@@ -2,9 +2,11 @@
 //!
 //! ```text
 //! milena-logs.integrity   a line of JSON for each replica with a known defect
-//! milena-logs.older       a line for each stale log: the topic's id, a space, and the partition    \ for earlier releases: written
-//! milena-logs.doubted     all logs of this log dir are on a disk that has returned                 / below milena.version 7
+//! milena-logs.older       a line for each stale log: the topic's id, a space, and the partition
+//! milena-logs.doubted     all logs of this log dir are on a disk that has returned
 //! ```
+//!
+//! Only older releases write the last two files. They are read, and removed once the first file has their content.
 //!
 //! An outdated line costs only a second check, copy or rebuild. A joined broker makes no second check, so a release to Kafka removes
 //! the files.
@@ -80,8 +82,8 @@ impl Replicas {
         let registration = image.topics.partition_by_id(partition_id.topic_id, partition_id.partition);
         let Some(registration) = registration.filter(|it| it.replicas.contains(&self.host.id)) else { return };
         stored.stale = stored.stale.filter(|_| self.must_catch_up(registration));
-        // Nothing would end a divergence that an earlier release has noted. The next fetch finds it again.
-        stored.difference = stored.difference.filter(|_| image.features.rebuilds_diverged_logs());
+        // A joined broker rebuilds no log, so nothing would end a divergence. The next fetch finds it again.
+        stored.difference = stored.difference.filter(|_| !image.is_joined());
         self.host.change_findings(partition_id, |findings| findings.integrity.restore(stored));
     }
 
@@ -94,13 +96,13 @@ impl Replicas {
     pub(crate) fn store_integrity(&self) -> bool {
         // Held until the files are written, so that the newer text wins.
         let mut stored = self.host.integrity.stored.lock();
-        let (mut lines, mut older, mut returned) = (String::new(), String::new(), BTreeSet::new());
+        let mut lines = String::new();
         for (partition_id, findings) in self.host.integrity.all() {
             let (mut integrity, topic_id) = (findings.integrity, kafka_uuid::encode(partition_id.topic_id));
-            let log_dir =
-                self.of_topic(partition_id.topic_id).and_then(|it| Some(it.get(&partition_id.partition)?.log_dir()));
+            let is_open =
+                self.of_topic(partition_id.topic_id).is_some_and(|it| it.contains_key(&partition_id.partition));
             // A missing log needs no line: the next startup sees that it is missing, or finds it again.
-            if log_dir.is_none() && integrity.has_no_log() {
+            if !is_open && integrity.has_no_log() {
                 integrity.stale = None;
             }
             // A startup also detects lost oldest segments. But the release of a joined broker to Kafka opens no log,
@@ -112,15 +114,8 @@ impl Replicas {
                 continue;
             }
 
-            if integrity.stale.is_some() || !integrity.may_replicate() {
-                _ = writeln!(older, "{topic_id} {}", partition_id.partition);
-            }
-            returned.extend(log_dir.or(findings.refused_in).filter(|_| integrity.stale == Some(Stale::ReturnedDisk)));
             let line = Line { topic_id, partition: partition_id.partition, integrity };
             _ = writeln!(lines, "{}", serde_json::to_string(&line).unwrap_or_default());
-        }
-        if self.image().features.reads_integrity_file() {
-            (older, returned) = Default::default();
         }
 
         let mut is_stored = false;
@@ -130,16 +125,19 @@ impl Replicas {
             .enumerate()
             .filter(|(_, it)| !it.health.is_offline() && !it.health.progress.hangs());
         for (log_dir, _) in usable {
-            let mut is_current = true;
-            let doubted = if returned.contains(&log_dir) { "\n" } else { "" };
-            for (name, text) in [(INTEGRITY, &*lines), (OLDER, &*older), (DOUBTED, doubted)] {
+            let mut update = |name, text: &str| {
                 let known = stored.entry((log_dir, name)).or_default();
                 if known != text && self.directories.write_note(log_dir, name, text) {
                     text.clone_into(known);
                 }
-                is_current &= known == text;
+                known == text
+            };
+            // Until the new file is on the disk, the old ones may be the only record of a stale log.
+            if update(INTEGRITY, &lines) {
+                is_stored = true;
+                update(OLDER, "");
+                update(DOUBTED, "");
             }
-            is_stored |= is_current;
         }
         is_stored
     }
