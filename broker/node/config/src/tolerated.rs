@@ -52,7 +52,8 @@ fn misspelt_keys(
     Ok(warnings)
 }
 
-/// Milena 0.6.0 started with any value of a key that Kafka 4.4 added. An invalid one is taken out, so the default applies.
+/// An older Kafka ignores the keys that Kafka 4.4 added, and its file must also start this broker. An invalid value is
+/// removed, so the default applies.
 fn invalid_later_keys(set: &mut BTreeMap<String, String>, origins: &Origins) -> Vec<String> {
     let mut warnings = Vec::new();
     for key in broker_keys().map(|key| &key.definition).filter(|key| later_keys::is_of_kafka_4_4(key.name)) {

@@ -10,7 +10,6 @@ mod api;
 mod batches;
 pub(crate) mod leader;
 
-use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -261,14 +260,9 @@ async fn call(
 }
 
 async fn call_remote(node: &Node, broker: i32, body: &[u8]) -> Result<(SchemaLogResponse, Bytes), Failure> {
-    let mut response = node.brokers.call(broker, SCHEMA_LOG, 0, body).await.map_err(|error| {
-        Failure::retriable(match error.kind() {
-            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => format!(
-                "broker {broker} closed the connection. If it runs a release without a schema registry, upgrade it"
-            ),
-            _ => format!("broker {broker} cannot be reached: {error}"),
-        })
-    })?;
+    let response = node.brokers.call(broker, SCHEMA_LOG, 0, body).await;
+    let mut response =
+        response.map_err(|error| Failure::retriable(format!("broker {broker} cannot be reached: {error}")))?;
     let code = response.try_get_i16().unwrap_or(-1);
     if code != 0 {
         return Err(Failure::fatal(format!("broker {broker} returned {}", errors::name(code))));

@@ -154,9 +154,13 @@ impl Scrubber {
         let parties = [Party::Old(Arc::clone(&copy.reader), status), Party::Replica(broker)];
         let offsets = marker.log_start_offset..marker.high_watermark;
         let is_compacted = marker.is_compacted && self.node.replicas.is_compacted(&image, log.partition_id.topic_id);
-        let urgency = Urgency::Check;
-        let comparison =
-            Comparison { partition_id: log.partition_id, parties: &parties, offsets, is_compacted, urgency };
+        let comparison = Comparison {
+            partition_id: log.partition_id,
+            parties: &parties,
+            offsets,
+            is_compacted,
+            urgency: Urgency::Check,
+        };
         // The comparison of keys ends at the lower last stable offset, because later records may still be aborted.
         let stable_end =
             self.status_of(&parties[1], log.partition_id).await?.last_stable_offset.min(marker.last_stable_offset);

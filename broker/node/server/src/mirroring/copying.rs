@@ -218,10 +218,10 @@ fn metadata(
     }
 
     let lost = &registration.integrity.lost;
-    let quarantine = if image.features.records_integrity() && !image.is_tiered(&partition.topic_partition.topic) {
-        Quarantine::Recorded { start: lost.start, end: lost.end }
-    } else {
+    let quarantine = if image.is_tiered(&partition.topic_partition.topic) {
         Quarantine::Unavailable
+    } else {
+        Quarantine::Recorded { start: lost.start, end: lost.end }
     };
     Some(CopyMetadata {
         leader_epoch: registration.leader_epoch,

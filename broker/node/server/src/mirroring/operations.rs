@@ -7,9 +7,7 @@ use kafka_protocol::ResponseError;
 use milena_metadata::MetadataImage;
 use milena_metadata::decide::validate_topic_name;
 use milena_metadata::image::MILENA_VERSION;
-use milena_metadata::mirror::{
-    ChangeMirror, Mirror, MirrorChange, MirrorConfig, MirrorState, UPGRADE_FIRST, VALIDATION_FORCE,
-};
+use milena_metadata::mirror::{ChangeMirror, Mirror, MirrorChange, MirrorConfig, MirrorState, VALIDATION_FORCE};
 use milena_metadata::record::BrokerFeature;
 use milena_mirror::api::{Change, MirrorError};
 use milena_mirror::selection::{self, Mirrored, Selection};
@@ -58,21 +56,13 @@ pub(crate) fn check_name(name: &str) -> Result<(), OperationError> {
     })
 }
 
-/// Checks that the cluster's version allows mirrors. The controller checks this too, but a controller of an earlier
-/// release cannot read the change, and never responds.
-pub(crate) async fn check_version(node: &Node) -> Result<(), OperationError> {
+/// Checks that the controllers are Milena's. Kafka's controllers cannot store a mirror.
+pub(crate) fn check_not_joined(node: &Node) -> Result<(), OperationError> {
     if node.image().is_joined() {
         let message = "Mirrors do not work while Milena brokers are joined to an Apache Kafka cluster";
         return Err(OperationError::new(ResponseError::UnsupportedVersion, message));
     }
-    if !node.image().features.allows_mirrors() {
-        admin::catch_up(node).await.map_err(OperationError::no_controller)?;
-    }
-    if node.image().features.allows_mirrors() {
-        Ok(())
-    } else {
-        Err(OperationError::new(ResponseError::UnsupportedVersion, UPGRADE_FIRST))
-    }
+    Ok(())
 }
 
 pub(crate) async fn create(node: &Node, name: &str, config: BTreeMap<String, String>) -> Result<(), OperationError> {
@@ -193,8 +183,8 @@ fn check_new_patterns(new: &BTreeMap<String, String>, old: &BTreeMap<String, Str
     }
 }
 
-/// A broker of an earlier release copies nothing for a mirror with an unknown key. The cluster's level cannot decide
-/// that, because the key is also meant for a cluster whose level is too low for validation.
+/// A broker that does not support level 10 copies nothing for a mirror with this key. The key is also allowed at level
+/// 9, so the brokers' registrations decide.
 fn check_brokers_know(node: &Node, config: &MirrorConfig) -> Result<(), OperationError> {
     let is_new = |it: &BrokerFeature| &*it.name == MILENA_VERSION && it.max_supported_version >= 10;
     match node.image().brokers.alive().find(|broker| !broker.features.iter().any(is_new)) {

@@ -62,7 +62,7 @@ fn admit(context: &Context<'_>, body: &[u8]) -> Result<Request, OperationError> 
 /// Returns the topics of the response.
 async fn perform(context: &Context<'_>, request: Request) -> Result<Vec<String>, OperationError> {
     let (node, mut topics) = (context.node, Vec::new());
-    operations::check_version(node).await?;
+    operations::check_not_joined(node)?;
     let (mirror, what) = match request {
         Request::CreateClusterMirror { mirror, config } => {
             let what = format!("created the mirror with {}", servers(&config));

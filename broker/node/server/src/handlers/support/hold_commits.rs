@@ -16,7 +16,7 @@ use crate::node::Node;
 pub(super) async fn handle(context: &Context<'_>, body: &[u8]) -> Result<Vec<u8>, ResponseError> {
     OnTransactionalId::listed(Write).check(context, TRANSACTIONAL_ID)?;
     let node = context.node;
-    if !node.image().features.allows_backups() {
+    if node.image().is_joined() {
         return Err(ResponseError::UnsupportedVersion);
     }
 

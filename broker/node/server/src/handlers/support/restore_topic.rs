@@ -1,6 +1,6 @@
 //! RestoreTopic, a request of our own (`milena_mirror::restore`): creates a topic, and fills it with saved batches.
 //!
-//! Order of checks: the body, Create on the cluster or the topic, Write on the topic, `milena.version`, the restore's id.
+//! Order of checks: the body, Create on the cluster or the topic, Write on the topic, whether the broker is joined, the restore's id.
 //! Every step needs both permissions, because saved batches may hold markers and any producer's id.
 
 mod leader;
@@ -14,9 +14,7 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use milena_metadata::acl::AclOperation::{Create, Describe, Write};
 use milena_metadata::decide::Call;
 use milena_metadata::image::ConfigMap;
-use milena_metadata::mirror::{
-    ChangeMirror, MirrorChange, MirrorOutcome, MirroredTopic, RESTORE, RESTORE_UPGRADE_FIRST, RestoredTopic,
-};
+use milena_metadata::mirror::{ChangeMirror, MirrorChange, MirrorOutcome, MirroredTopic, RESTORE, RestoredTopic};
 use milena_metadata::quota::QuotaClient;
 use milena_metadata::topic_config;
 use milena_mirror::configs::EFFECTIVE;
@@ -86,13 +84,9 @@ fn admit(context: &Context<'_>, topic: &str) -> Result<(), Failure> {
     }
     OnTopic::listed(Write).check(context, topic).map_err(denied)?;
 
-    let image = context.node.image();
-    if image.is_joined() {
+    if context.node.image().is_joined() {
         let message = "This broker has joined an Apache Kafka cluster. A restore needs Milena's controllers.";
         return Err(Failure::new(ResponseError::UnsupportedVersion, message));
-    }
-    if !image.features.allows_backups() {
-        return Err(Failure::new(ResponseError::UnsupportedVersion, RESTORE_UPGRADE_FIRST));
     }
     Ok(())
 }
