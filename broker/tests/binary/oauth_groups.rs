@@ -259,9 +259,8 @@ fn a_deny_cannot_be_escaped_with_a_session_or_a_rollback() {
 }
 
 #[test]
-fn acls_for_groups_do_nothing_until_the_level_is_raised_and_the_key_is_set() {
+fn acls_for_groups_do_nothing_until_the_key_is_set() {
     let (mut nodes, users) = cluster(1, "");
-    nodes.format(1, "5L6g3nShT-eMCtK--X86sw", &["--feature", "milena.version=8"]);
     nodes.set(
         1,
         &format!("sasl.enabled.mechanisms=SCRAM-SHA-256\nlistener.name.users.scram-sha-256.sasl.jaas.config={SCRAM};"),
@@ -283,16 +282,6 @@ fn acls_for_groups_do_nothing_until_the_level_is_raised_and_the_key_is_set() {
     assert!(refused.code == Some(1) && (refused.stdout + &refused.stderr).contains("groups.claim.name on all nodes"));
     assert!(!nodes.run("acls --list").contains(":intern"));
 
-    nodes.stop(1);
-    nodes.set(1, KEY);
-    nodes.launch(1);
-    assert_eq!(nodes.until_ended(1), Some(1));
-    assert!(nodes.log(1).contains("upgrade --feature milena.version=9"));
-
-    nodes.set(1, "sasl.oauthbearer.groups.claim.name=");
-    nodes.start(1);
-    nodes.run("features upgrade --feature milena.version=9");
-    assert_eq!(readers(), [false, true]);
     nodes.set(1, KEY);
     nodes.restart(1);
     assert_eq!(readers(), [true, false]);

@@ -42,10 +42,6 @@ struct Site {
 
 impl Site {
     async fn start(more: &str) -> Self {
-        Self::start_after(|_| {}, more).await
-    }
-
-    async fn start_after(prepare: fn(&Nodes), more: &str) -> Self {
         let properties = format!(
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
              super.users=User:{ADMIN};User:mirror
@@ -57,7 +53,6 @@ impl Site {
         );
         let mut nodes = support::nodes(1, Voters::Fixed, &properties);
         let secure = nodes.add_listener(1, "SECURE", "SASL_PLAINTEXT");
-        prepare(&nodes);
         let broker = support::start(&nodes, 1).await.unwrap();
         Self { broker, client: Client::connect(nodes.address(1)), secure, _nodes: nodes }
     }
@@ -342,16 +337,6 @@ async fn the_copy_of_a_deleted_topic_keeps_its_deny() {
     let names: Vec<_> = new.broker.node().image().acls.iter().map(|acl| acl.resource_name.to_string()).collect();
     assert_eq!(names, ["deleted"]);
     tokio::join!(old.stop(), new.stop());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_broker_itself_refuses_a_mirror_before_the_upgrade() {
-    let older = |nodes: &Nodes| nodes.format(1, "5L6g3nShT-eMCtK--X86sw", &["--feature", "milena.version=3"]);
-    let site = Site::start_after(older, "").await;
-    // These keys would be refused before the controller is asked.
-    let (code, message) = site.try_to_ask(ADMIN, &create("", PASSWORD)).await;
-    assert!(code == ResponseError::UnsupportedVersion.code() && message.contains("milena.version=4"), "{message}");
-    site.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

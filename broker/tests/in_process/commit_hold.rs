@@ -1,4 +1,4 @@
-//! The hold of a backup on a real node: its permission, its feature level, its rate limit and its expiry.
+//! The hold of a backup on a real node: its permission, its rate limit and its expiry.
 //!
 //! The node simulator checks that a hold splits no transaction.
 
@@ -36,11 +36,10 @@ fn call(nodes: &Nodes, body: &[u8]) -> (i16, Option<Response>) {
 }
 
 #[tokio::test]
-async fn a_hold_needs_its_permission_and_its_feature_level_and_is_rate_limited() {
+async fn a_hold_needs_its_permission_and_is_rate_limited() {
     let properties = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
                       allow.everyone.if.no.acl.found=true";
     let mut nodes = support::nodes(1, Voters::Fixed, properties);
-    nodes.format(1, "5L6g3nShT-eMCtK--X86sw", &["--feature", "milena.version=7"]);
     nodes.start(1);
     let allow = |operation: &str| {
         nodes.run(&format!(
@@ -54,9 +53,6 @@ async fn a_hold_needs_its_permission_and_its_feature_level_and_is_rate_limited()
         assert_eq!(call(&nodes, &request.encode()), (ResponseError::TransactionalIdAuthorizationFailed.code(), None));
     }
     allow("Write");
-    assert_eq!(acquire(&mut admin(&nodes)).await.unwrap_err(), NotHeld::Unsupported);
-    assert_eq!(call(&nodes, &Request::Acquire.encode()), (ResponseError::UnsupportedVersion.code(), None));
-    nodes.run("features upgrade --feature milena.version=8");
     assert_eq!(call(&nodes, b"short"), (ResponseError::InvalidRequest.code(), None));
 
     for attempt in 1.. {

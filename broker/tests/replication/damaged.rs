@@ -97,27 +97,6 @@ fn a_single_node_loses_only_the_damaged_batch() {
     assert_eq!(cluster.values(), ["0 first", "2 third", "3 fourth"]);
 }
 
-/// Below `milena.version` 5 no replica heals by itself.
-#[test]
-fn a_damaged_replica_is_copied_from_one_that_is_in_sync() {
-    let mut cluster = Cluster::configure("");
-    for id in 1..=3 {
-        cluster.format(id, "ZGFtYWdlZC1yZXBsaWNhcw", &["--feature", "milena.version=4"]);
-    }
-    cluster.start_all();
-    let mut cluster = with_damage(cluster, &[1, 2], |_| ());
-    assert!(cluster.try_run("verify").stderr.contains("needs milena.version 5"));
-    cluster.until_in_sync(&[2]);
-    cluster.stop(1);
-    std::fs::rename(cluster.log_of(1, 0), cluster.dir().join("aside")).unwrap();
-    cluster.launch(1);
-    cluster.until_in_sync(&[1, 2]);
-
-    cluster.stop(2);
-    cluster.until_in_sync(&[1]);
-    assert_eq!(cluster.values(), ["0 first", "1 second", "2 third"]);
-}
-
 #[test]
 fn the_last_replica_in_sync_is_repaired_and_the_others_follow_it() {
     let mut cluster = with_damage(Cluster::start(), &[1, 2], |cluster| {

@@ -545,17 +545,10 @@ fn a_stale_log_is_no_source_after_a_second_restart() {
     assert!(!cluster.has(1, "second"));
 }
 
-/// Earlier releases know only `milena-logs.older`. Without `MILENA_EARLIER_BIN`, this release stands in for one: the file that they
-/// do not read is removed.
+/// Older releases have listed their stale logs only in `milena-logs.older`.
 #[test]
-fn a_stale_log_stays_stale_for_an_earlier_release() {
-    let mut cluster = Cluster::configure(COMPACTING);
-    for id in 1..=3 {
-        cluster.format(id, "ZGFtYWdlZC1yZXBsaWNhcw", &["--feature", "milena.version=5"]);
-    }
-    assert_eq!(cluster.add_broker(), FOURTH);
-    cluster.set(FOURTH, COMPACTING);
-    cluster.start_all();
+fn a_log_that_the_old_file_lists_stays_stale() {
+    let mut cluster = four_brokers(COMPACTING);
     cluster.create_topic(&[FOURTH, 3]);
     cluster.put("key", Some("deleted"));
     let (log, older) = (cluster.log_of(3, 0), cluster.dir().join("older"));
@@ -574,11 +567,13 @@ fn a_stale_log_stays_stale_for_an_earlier_release() {
     cluster.start(3);
     cluster.stop(3);
 
-    match std::env::var_os("MILENA_EARLIER_BIN") {
-        Some(binary) => cluster = Cluster(cluster.0.with_binary(binary)),
-        None => fs::remove_file(cluster.log_dir(3).join("milena-logs.integrity")).unwrap(),
-    }
+    let [new_file, old_file] = ["integrity", "older"].map(|it| cluster.log_dir(3).join(format!("milena-logs.{it}")));
+    let line: serde_json::Value = serde_json::from_slice(&fs::read(&new_file).unwrap()).unwrap();
+    fs::write(&old_file, format!("{} 0\n", line["topic_id"].as_str().unwrap())).unwrap();
+    fs::remove_file(&new_file).unwrap();
+
     cluster.start(3);
+    assert!(fs::read_to_string(&new_file).unwrap().contains("Unconfirmed") && !old_file.exists());
     cluster.start(FOURTH);
     cluster.until_in_sync(&[3, FOURTH]);
     assert_eq!(cluster.values_of(3, "key"), []);

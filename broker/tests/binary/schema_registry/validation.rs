@@ -169,9 +169,8 @@ fn an_unknown_id_is_retried_while_a_mirror_copies_the_schemas() {
 }
 
 #[test]
-fn the_key_needs_the_level_and_a_registry_and_a_rollback_names_its_topics() {
+fn the_key_needs_a_registry_and_a_rollback_names_its_topics() {
     let mut nodes = nodes(1);
-    nodes.format(1, "5L6g3nShT-eMCtK--X86sw", &["--feature", "milena.version=8"]);
     nodes.start_all();
     let refuses = |nodes: &Nodes, topic: &str, config: &str, words: &str| {
         let ran = nodes.try_run(&format!("topics --create --topic {topic} --config {config}"));
@@ -182,8 +181,6 @@ fn the_key_needs_the_level_and_a_registry_and_a_rollback_names_its_topics() {
             ran.stderr
         );
     };
-    refuses(&nodes, "orders", VALIDATION, "needs milena.version 9");
-    nodes.run("features upgrade --feature milena.version=9");
     refuses(&nodes, "orders", VALIDATION, "needs a schema registry");
 
     let registry = Http::of(&mut nodes, 1);

@@ -491,7 +491,7 @@ fn a_relation_between_keys_that_kafka_refuses_is_refused_where_it_harms_and_told
     assert_eq!(idle_for_ever.warnings, Vec::<String>::new());
 }
 
-/// Milena 0.6.0 ignored these keys, whatever their values were.
+/// An older Kafka ignores these keys, whatever their values are.
 #[test]
 fn no_value_of_a_key_that_kafka_4_4_added_prevents_a_start() {
     for (key, value, warning) in [
