@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use milena_metadata::log_report::{Loss, Trust};
-use milena_protocol::Offset;
+use milena_protocol::{BrokenInvariant, Offset, invariant};
 use serde::{Deserialize, Serialize};
 
 /// The known defects of a replica's log. The default has none.
@@ -116,9 +116,10 @@ impl Integrity {
     /// Adds the state that an earlier run of the broker has stored. Each startup detects missing logs and log dirs by
     /// itself.
     pub fn restore(&mut self, stored: Integrity) {
-        let is_kept = |stale| matches!(stale, Stale::ReturnedDisk | Stale::CopiedAgain);
-        let stale = stored.stale.map(|stale| if is_kept(stale) { stale } else { Stale::Unconfirmed });
-        self.stale = self.stale.filter(|known| *known == Stale::ReturnedDisk).or(stale).or(self.stale);
+        // The files of two log dirs may differ, so their order must not matter.
+        let kept = [Stale::ReturnedDisk, Stale::CopiedAgain];
+        let kept = kept.into_iter().find(|reason| [self.stale, stored.stale].contains(&Some(*reason)));
+        self.stale = kept.or(stored.stale.map(|_| Stale::Unconfirmed)).or(self.stale);
         self.corrupt.extend(stored.corrupt);
         self.difference = self.difference.max(stored.difference);
         self.given_up = milena_metadata::integrity::cover(&self.given_up, &stored.given_up);
@@ -129,6 +130,24 @@ impl Integrity {
         if self.may_replicate() {
             self.difference = differs.then_some(Difference::Undecided);
         }
+    }
+
+    /// Checks a change from the state `before`. A finding may end, but a weaker one must not take its place.
+    ///
+    /// # Errors
+    /// The change would lift a restriction that protects records.
+    pub fn check_change(&self, before: &Integrity) -> Result<(), BrokenInvariant> {
+        invariant!(
+            before.may_replicate() || self.difference != Some(Difference::Undecided),
+            "a comparison lets a diverged log replicate"
+        );
+        let is_kept = matches!(before.stale, Some(Stale::ReturnedDisk | Stale::CopiedAgain));
+        invariant!(
+            !is_kept || self.stale != Some(Stale::Unconfirmed),
+            "a log that is still stale loses its reason {:?}",
+            before.stale
+        );
+        Ok(())
     }
 
     /// Why the replica needs a repair, in a few words.
@@ -142,15 +161,30 @@ impl Integrity {
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use std::iter::successors;
+
     use super::*;
 
     /// Every combination of findings.
     pub(crate) fn all() -> Vec<Integrity> {
-        use Stale::*;
-        let stale = [Unconfirmed, LostLog, LostLogDir, Renamed, ReturnedDisk, OlderMetadata].map(Some);
+        // The matches fail to compile until a new variant has its place in the sequence.
+        let stale = successors(Some(Stale::Unconfirmed), |stale| match stale {
+            Stale::Unconfirmed => Some(Stale::LostLog),
+            Stale::LostLog => Some(Stale::LostLogDir),
+            Stale::LostLogDir => Some(Stale::Renamed),
+            Stale::Renamed => Some(Stale::ReturnedDisk),
+            Stale::ReturnedDisk => Some(Stale::OlderMetadata),
+            Stale::OlderMetadata => Some(Stale::CopiedAgain),
+            Stale::CopiedAgain => None,
+        });
+        let differences = successors(Some(Difference::Undecided), |difference| match difference {
+            Difference::Undecided => Some(Difference::Diverged),
+            Difference::Diverged => None,
+        });
+
         let mut all = Vec::new();
-        for stale in stale.into_iter().chain([None]) {
-            for difference in [None, Some(Difference::Undecided), Some(Difference::Diverged)] {
+        for stale in stale.map(Some).chain([None]) {
+            for difference in differences.clone().map(Some).chain([None]) {
                 for (lost_head, is_corrupt) in [(0..0, false), (0..0, true), (10..20, false), (10..20, true)] {
                     let corrupt = is_corrupt.then(|| (30, "wrong checksum".to_owned())).into_iter().collect();
                     all.push(Integrity { stale, lost_head, corrupt, difference, given_up: 0..0 });
@@ -196,6 +230,41 @@ pub(crate) mod tests {
 
             after.restore(Integrity::default());
             assert_eq!(allowed(&after), allowed(&before), "the file of another log dir is older");
+        }
+    }
+
+    /// The outdated file of a second log dir made a partial copy electable.
+    #[test]
+    fn the_order_of_the_files_does_not_matter() {
+        let restored = |files: [&Integrity; 2]| {
+            let mut integrity = Integrity::default();
+            for file in files {
+                let before = integrity.clone();
+                integrity.restore(file.clone());
+                integrity.check_change(&before).unwrap();
+            }
+            integrity
+        };
+        let all = all();
+        for first in &all {
+            for second in &all {
+                assert_eq!(restored([first, second]), restored([second, first]));
+            }
+        }
+    }
+
+    #[test]
+    fn a_finding_may_end_but_not_weaken() {
+        invariant::return_errors_on_this_thread();
+        let stale = |it| Integrity { stale: Some(it), ..Integrity::default() };
+        let different = |it| Integrity { difference: Some(it), ..Integrity::default() };
+        for (strong, weak) in [
+            (stale(Stale::ReturnedDisk), stale(Stale::Unconfirmed)),
+            (stale(Stale::CopiedAgain), stale(Stale::Unconfirmed)),
+            (different(Difference::Diverged), different(Difference::Undecided)),
+        ] {
+            assert!(weak.check_change(&strong).is_err(), "{strong:?}");
+            assert!(strong.check_change(&weak).is_ok() && Integrity::default().check_change(&strong).is_ok());
         }
     }
 

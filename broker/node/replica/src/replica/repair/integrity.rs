@@ -101,6 +101,7 @@ impl Host {
         let before = replicas.remove(&partition_id).unwrap_or_default();
         let mut findings = before.clone();
         let result = change(&mut findings);
+        debug_assert_eq!(findings.integrity.check_change(&before.integrity), Ok(()));
 
         // A task that is woken must wait for the lock, and not see an empty table.
         table.has_any.store(true, Ordering::Release);
