@@ -4,6 +4,8 @@
 //! with the same history. A compacted log is *rebuilt* from the whole log of one replica. Its batches depend on what
 //! its cleaner has seen, so the batches of two replicas must not be mixed.
 
+mod invariants;
+
 use std::ops::Range;
 
 use milena_protocol::{LeaderEpoch, Offset};
@@ -352,42 +354,14 @@ mod tests {
     fn no_repair_loses_mixes_or_spreads_anything() {
         let mut seen = [false; 4];
         each_situation(|it| {
-            let log_of = |id: i32| it.logs().find(|(peer, _)| peer.id == id).expect("it has responded").1;
-            match it.next_repair() {
-                Ok(Repair::Forget(end)) => {
-                    seen[0] = true;
-                    assert!(end <= log_of(it.leader.unwrap()).deleted_end, "{it:?}");
-                }
-                Ok(Repair::GiveUp(lost)) => {
-                    seen[1] = true;
-                    assert!(it.leader == Some(1) && it.integrity.lost_head.contains(&(lost.end - 1)), "{it:?}");
-                    let can_restore = |log: &PeerLog| {
-                        let may_copy = !it.is_compacted && !log.is_compacted && log.may_give_range;
-                        let can_catch_up = log.offsets.contains(&it.integrity.lost_head.end);
-                        log.offsets.contains(&(lost.end - 1)) && (may_copy || can_catch_up)
-                    };
-                    let lacks = |log: &PeerLog| !can_restore(log);
-                    assert!(it.peers.iter().all(|peer| peer.log.as_ref().map_or(peer.is_leaving, lacks)), "{it:?}");
-                }
-                Ok(Repair::CopyRange { sources, .. }) => {
-                    seen[2] = true;
-                    assert!(!it.is_compacted && it.integrity.may_replicate() && !sources.is_empty(), "{it:?}");
-                    assert!(
-                        sources.into_iter().map(log_of).all(|log| log.may_give_range && !log.is_compacted),
-                        "{it:?}"
-                    );
-                }
-                Ok(Repair::Rebuild(source)) => {
-                    seen[3] = true;
-                    let has_all = it
-                        .leader
-                        .map_or(it.offline_end.is_some_and(|(end, _)| log_of(source).offsets.end >= end), |id| {
-                            id == source
-                        });
-                    assert!(log_of(source).may_give_log && has_all, "{it:?}");
-                }
-                Ok(Repair::GiveUpVanished) => panic!("nothing has vanished in {it:?}"),
-                Err(_) => {}
+            let Ok(repair) = it.next_repair() else { return };
+            assert_eq!(it.check(&repair), Ok(()), "{it:?}");
+            match repair {
+                Repair::Forget(_) => seen[0] = true,
+                Repair::GiveUp(_) => seen[1] = true,
+                Repair::CopyRange { .. } => seen[2] = true,
+                Repair::Rebuild(_) => seen[3] = true,
+                Repair::GiveUpVanished => panic!("nothing has vanished in {it:?}"),
             }
         });
         assert_eq!(seen, [true; 4]);

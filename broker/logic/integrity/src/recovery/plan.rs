@@ -5,7 +5,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use milena_protocol::{LeaderEpoch, Offset};
+use milena_protocol::{BrokenInvariant, LeaderEpoch, Offset, invariant};
 use serde::{Deserialize, Serialize};
 
 use super::loss::{Cost, History, Loss};
@@ -106,6 +106,31 @@ impl Candidate {
 impl PartitionState {
     /// Returns the plan with the smallest loss.
     pub fn plan(&self) -> Plan {
+        let plan = self.least_loss();
+        debug_assert_eq!(self.check(&plan), Ok(()));
+        plan
+    }
+
+    /// What must hold for a plan that a broker executes, whatever the replicas have reported.
+    fn check(&self, plan: &Plan) -> Result<(), BrokenInvariant> {
+        let (Way::Elect(id) | Way::DeclareLost(id)) = plan.way else { return Ok(()) };
+        invariant!(
+            self.replicas.iter().all(|replica| replica.condition != Condition::Silent),
+            "{plan:?} does not wait for a running broker that may have more records"
+        );
+        invariant!(
+            plan.loss.is_nothing() || plan.start_first == self.absent(),
+            "{plan:?} does not name the absent brokers, which may have the lost records"
+        );
+
+        if plan.way == Way::Elect(id) {
+            let needs_none = self.leader.is_some() || self.logs().any(|(it, log)| it.is_electable && log.is_online);
+            invariant!(!needs_none, "{plan:?} is an unclean election of a partition that needs none");
+        }
+        Ok(())
+    }
+
+    fn least_loss(&self) -> Plan {
         if let Some(silent) = self.replicas.iter().find(|replica| replica.condition == Condition::Silent) {
             return self.without_loss(Way::RequestAgain(silent.id));
         }

@@ -9,6 +9,7 @@ mod appending;
 mod failing;
 mod following;
 mod gap;
+mod invariants;
 mod leading;
 mod log_dir;
 mod metadata;
@@ -439,6 +440,7 @@ impl Partition {
     fn publish(&self, core: &PartitionCore) {
         let now = core.published();
         let before = self.published.publish(now);
+        debug_assert_eq!(invariants::check_standing(before.standing, now.standing), Ok(()));
 
         let is_same_term = (before.standing, before.leader_epoch) == (now.standing, now.leader_epoch);
         if !is_same_term {

@@ -262,6 +262,7 @@ impl Scrubber {
         let mut lane = None;
         while self.host().integrity.of(target.partition_id, Integrity::needs_repair) {
             let (facts, repair) = self.decide(target, |situation| situation.next_repair()).await?;
+            facts.situation(self.node.id).check(&repair).map_err(RepairError::cheap)?;
             match repair {
                 Repair::Forget(end) => Self::forget_below(target, end).await?,
                 Repair::GiveUp(lost) => self.give_up_head(target, lost, "no assigned replica has them").await?,

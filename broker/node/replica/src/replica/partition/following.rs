@@ -11,7 +11,7 @@ use milena_protocol::{Offset, Timestamp};
 use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::{AppendError, Log, Replicated, StorageError};
 
-use super::{AccessError, AppendFailure, Partition, PartitionError};
+use super::{AccessError, AppendFailure, Partition, PartitionError, invariants};
 use crate::env::{self, FewTasks};
 
 /// A leader's response for one partition.
@@ -148,6 +148,8 @@ impl Partition {
             effects
         });
         let Some((action, batches)) = decision else { return Ok(ResponseEffect::Handled) };
+        invariants::check_response(read_for.fetch_offset, log.log_end_offset())
+            .map_err(|broken| self.on_broken_invariant(&broken))?;
 
         if let Some(restart) = self.restart_instead_of(action)? {
             self.modify_log_blocking(&mut log, |log| {

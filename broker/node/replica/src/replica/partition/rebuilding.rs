@@ -7,9 +7,10 @@ use milena_integrity::{Difference, Integrity, Judgement, LocalLog, Stale};
 use milena_metadata::{LOST_DIRECTORY, PartitionRegistration};
 use milena_partition_core::FetchOutcome;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
-use milena_storage::{Log, Reason, Rebuild, StorageError};
+use milena_storage::scrub::SegmentRepair;
+use milena_storage::{Log, Reason, Rebuild, Replacement, StorageError};
 
-use super::{AccessError, Partition, PartitionError};
+use super::{AccessError, Partition, PartitionError, invariants};
 
 /// The partition does not fetch until this is dropped.
 pub(crate) struct Paused<'a>(&'a Partition);
@@ -131,6 +132,18 @@ impl Partition {
     pub(crate) fn start_to_checkpoint(&self) -> Option<Offset> {
         let start = self.reader.deleted_end().min(self.repair_state.start_of_copy.load(Ordering::SeqCst));
         Some(start).filter(|offset| *offset > 0)
+    }
+
+    /// Replaces segments with those of a finished repair. Call it under the append lock.
+    pub(crate) fn replace_repaired(
+        &self,
+        log: &mut Log,
+        repair: &mut SegmentRepair,
+    ) -> Result<Replacement, StorageError> {
+        let before = self.reader.deleted_end()..log.log_end_offset();
+        let replacement = log.repair(repair)?;
+        self.enforce(invariants::check_repaired(&before, &(self.reader.deleted_end()..log.log_end_offset())))?;
+        Ok(replacement)
     }
 
     /// Replaces the log with a synced copy. The copy has all records that the replica has acknowledged up to

@@ -19,7 +19,7 @@ use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::{Log, LogReader, MirrorPhase, Reason, StorageError, TimestampOffset};
 
 use super::reading::{Check, FetchSpec, Fetched, Found, Isolation, LocalRange};
-use super::{AccessError, Partition, PartitionError, Published};
+use super::{AccessError, Partition, PartitionError, Published, invariants};
 use crate::store_access::{Remote, TierError, Wake};
 
 impl Partition {
@@ -176,6 +176,7 @@ impl Partition {
         }
 
         let segments = log.segments();
+        let start = log.log_start_offset();
         let high_watermark = if is_behind { log.log_end_offset() } else { self.high_watermark() };
         // The next leader of a mirror compares the last batch with the source's, so that stays on the disk.
         let keeps_last = !is_behind && log.config().mirror == MirrorPhase::Copying;
@@ -184,12 +185,12 @@ impl Partition {
         let mut tiered_end = tier.end();
         if !is_behind {
             let (_, wanted_end) = log.locally_expired(now, high_watermark, tiered_end)?;
-            let verified_end =
-                self.tier_state.request_verification(wanted_end.filter(|end| *end > log.log_start_offset()));
-            tiered_end = tiered_end.min(verified_end.max(log.log_start_offset()));
+            let verified_end = self.tier_state.request_verification(wanted_end.filter(|end| *end > start));
+            tiered_end = tiered_end.min(verified_end.max(start));
         }
 
         log.apply_local_retention(now, high_watermark, tiered_end)?;
+        self.enforce(invariants::check_local_start(start, log.log_start_offset(), tier.end()))?;
         if log.segments() > segments {
             self.request_write_back(log);
         }

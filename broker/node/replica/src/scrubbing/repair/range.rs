@@ -341,7 +341,7 @@ impl Scrubber {
         let Some(partition) = &target.partition else {
             return env::blocking(FewTasks::OfNode, || repair.lock().leave_for_start()).map_err(RepairError::costly);
         };
-        let replacement = partition.with_log(|log| log.repair(&mut repair.lock())).await;
+        let replacement = partition.with_log(|log| partition.replace_repaired(log, &mut repair.lock())).await;
         partition.request_commit(Need::Sync);
         match replacement.map_err(RepairError::costly)? {
             Replacement::Done(deletion) => self.node.replicas.schedule_deletion(partition.log_dir(), deletion),
