@@ -50,8 +50,6 @@ pub enum Way {
     },
     /// A scrub has found different records, and only the operator can tell which are right.
     Compare,
-    /// The operator raises `milena.version` to 7, so that records can be declared lost.
-    RaiseVersion,
 }
 
 impl Way {
@@ -76,7 +74,6 @@ impl fmt::Display for Way {
                 write!(formatter, "stop broker {leader}, and elect broker {successor}")
             }
             Way::Compare => write!(formatter, "compare the replicas' records, and choose the correct replica"),
-            Way::RaiseVersion => write!(formatter, "raise milena.version, so that records can be declared lost"),
         }
     }
 }

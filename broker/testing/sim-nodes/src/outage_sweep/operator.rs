@@ -36,7 +36,7 @@ impl Sweep {
                 Way::Wait | Way::RequestAgain(_) | Way::StartBrokers => {}
                 Way::Elect(_) | Way::DeclareLost(_) => self.execute(at, plan, phase).await,
                 Way::RepairOffline(id) | Way::StopLeader { leader: id, .. } => stops.push((id, at, plan)),
-                Way::Compare | Way::RaiseVersion => self.report_waiting(&[at], "the advice does not fit"),
+                Way::Compare => self.report_waiting(&[at], "the advice does not fit"),
             }
         }
 

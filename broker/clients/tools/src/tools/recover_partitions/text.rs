@@ -106,9 +106,6 @@ fn steps(TopicPartition { topic, partition }: &TopicPartition, way: Way) -> Opti
             "Print the records with milena dump-log (see docs/scrubbing.md), and then run: milena verify \
              --bootstrap-server HOST:PORT --topic {topic} --partition {partition} --prefer BROKER"
         ),
-        Way::RaiseVersion => {
-            "Run: milena features --bootstrap-server HOST:PORT upgrade --feature milena.version=7".to_owned()
-        }
     };
     Some(step)
 }
