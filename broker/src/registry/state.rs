@@ -60,7 +60,7 @@ impl State {
                 warn_of(self.image.finish_load());
             }
         }
-        self.image.set_log_start(batches.log_start(from.is_none()).unwrap_or(0));
+        self.image.set_log_start(batches.log_start());
         self.position = Some(batches.end());
         self.unreadable += replayed.unreadable;
         self.is_loaded = was_loaded || batches.is_at_end();

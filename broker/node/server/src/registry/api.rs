@@ -69,9 +69,8 @@ pub(super) enum SchemaLogResponse {
 pub(super) struct Span {
     pub(super) start: Offset,
     pub(super) end: Position,
-    /// The first offset that the log has. An older leader does not send it.
-    #[serde(default)]
-    pub(super) log_start: Option<Offset>,
+    /// The first offset that the log has.
+    pub(super) log_start: Offset,
     /// Whether `end` is the last stable offset.
     pub(super) is_at_end: bool,
     /// The producer, the first offset and the last offset of each aborted transaction.

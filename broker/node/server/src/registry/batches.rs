@@ -43,9 +43,9 @@ impl Batches {
         self.span.end
     }
 
-    /// The first offset that the log has, if it is known. `is_first` says whether this read began there.
-    pub fn log_start(&self, is_first: bool) -> Option<Offset> {
-        self.span.log_start.or(is_first.then_some(self.span.start))
+    /// The first offset that the log has.
+    pub fn log_start(&self) -> Offset {
+        self.span.log_start
     }
 
     /// Whether no committed record follows.
@@ -159,7 +159,7 @@ mod tests {
     /// Replays the offsets below `end`. Producer 7 has aborted a transaction at the offsets 2 and 3.
     fn replay(log: &[Vec<u8>], end: Offset) -> (String, i64, usize) {
         let end = Position { topic_id: 1, offset: end, record_epoch: 0, leader_epoch: 0 };
-        let span = Span { start: 0, end, log_start: None, is_at_end: true, aborted: vec![(7, 2, 3)] };
+        let span = Span { start: 0, end, log_start: 0, is_at_end: true, aborted: vec![(7, 2, 3)] };
         let (batches, mut keys) = (Batches { span, bytes: log.concat().into() }, Vec::new());
         let Replayed { missing, unreadable } = batches.replay(&mut |key, _| keys.extend_from_slice(key));
         (String::from_utf8(keys).unwrap(), missing, unreadable)

@@ -105,10 +105,7 @@ async fn read(node: &Node, topic_id: u128, from: Option<Position>) -> Result<(Sc
     partition.check_leader(leader_epoch).map_err(|error| failed(node, &error))?;
     let aborted =
         fetched.aborted.iter().flatten().map(|it| (it.producer_id, it.first_offset, it.last_offset)).collect();
-    Ok((
-        SchemaLogResponse::Read(Span { start, end, log_start: Some(log_start), is_at_end: offset >= stable, aborted }),
-        bytes,
-    ))
+    Ok((SchemaLogResponse::Read(Span { start, end, log_start, is_at_end: offset >= stable, aborted }), bytes))
 }
 
 async fn append(
