@@ -20,7 +20,7 @@ pub enum Quarantine {
         /// Exclusive.
         end: Offset,
     },
-    /// The topic is tiered, or the metadata cannot record losses.
+    /// The topic is tiered.
     Unavailable,
 }
 
@@ -60,8 +60,8 @@ impl PartitionCopy {
         }
         let lost = self.unrecorded_loss(local)?;
         Some(format!(
-            "the source has lost the offsets {} to {}. They cannot be quarantined in a tiered topic, or below \
-             milena.version 7. Read them from this cluster before the source deletes newer records",
+            "the source has lost the offsets {} to {}. They cannot be quarantined in a tiered topic. Read them from \
+             this cluster before the source deletes newer records",
             lost.start,
             lost.end - 1
         ))
