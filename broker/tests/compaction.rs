@@ -11,7 +11,7 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use milena::Broker;
 use milena::config::ServerConfig;
 use milena::node::Node;
-use milena::replica::partition::Partition;
+use milena::replica::partition::{Acks, Partition};
 use milena_metadata::decide::Operation;
 use milena_protocol::record_batch::batches;
 use milena_protocol::records::{BatchBuilder, records};
@@ -50,7 +50,7 @@ async fn produce(node: &Node, partition: &Arc<Partition>, key: &str, value: &str
     let mut builder = BatchBuilder::new();
     builder.append(node.now(), Some(key.as_bytes()), Some(value.as_bytes()), []);
     let batch = builder.build().unwrap();
-    partition.append(batch, AppendOrigin::Client, 1, node.now()).await.unwrap();
+    partition.append(batch, AppendOrigin::Client, Acks::Leader, node.now()).await.unwrap();
 }
 
 /// Key, offset and value of every record, in order.

@@ -21,7 +21,7 @@ use milena::fetch::slots::{Slots, TopicKey};
 use milena::handlers::connection_state::ConnectionState;
 use milena::handlers::context::{ConnectionInfo, EndpointType};
 use milena::handlers::{Reply, dispatch};
-use milena::replica::partition::{Isolation, LeaderResponse};
+use milena::replica::partition::{Acks, Isolation, LeaderResponse};
 use milena_protocol::principal::{Groups, Principal};
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::{Chunk, fetch_request};
@@ -296,7 +296,7 @@ fn a_partition_is_planned_only_after_a_change() {
     let (fixture, mut slots) = (Fixture::new(i64::MAX), Slots::default());
     elect(&fixture.partition, LOCAL, 1, &[LOCAL]);
     assert_eq!([0, 0].map(|offset| plan(&fixture, &mut slots, offset)), [(true, Some(0)), (false, Some(0))]);
-    append(&fixture.partition, "new", 1);
+    append(&fixture.partition, "new", Acks::Leader);
     let plans = [0, 1, 1].map(|offset| plan(&fixture, &mut slots, offset));
     assert_eq!(plans, [(true, None), (true, Some(0)), (false, Some(0))]);
 }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
 use milena::Broker;
 use milena::config::ServerConfig;
-use milena::replica::partition::Partition;
+use milena::replica::partition::{Acks, Partition};
 use milena_metadata::decide::Operation;
 use milena_protocol::records::BatchBuilder;
 use milena_storage::disk::Crash;
@@ -31,7 +31,7 @@ async fn start(disk: &SimDisk) -> (Broker, [Arc<Partition>; 2]) {
 async fn takes_a_record(partition: &Partition) -> bool {
     let mut batch = BatchBuilder::new();
     batch.append(1, None, Some(b"value"), []);
-    partition.append(batch.build().unwrap(), AppendOrigin::Client, 1, 1).await.is_ok()
+    partition.append(batch.build().unwrap(), AppendOrigin::Client, Acks::Leader, 1).await.is_ok()
 }
 
 fn files_of(disk: &SimDisk, dir: &Path) -> Vec<(String, Vec<u8>)> {

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
     ProduceResponse, TransactionalId,
 };
 use milena::Broker;
-use milena::replica::partition::{AccessError, AppendFailure, Partition, PartitionError};
+use milena::replica::partition::{AccessError, Acks, AppendFailure, Partition, PartitionError};
 use milena_metadata::UNASSIGNED_DIRECTORY;
 use milena_metadata::mirror::{
     ChangeMirror, Finding, MirrorChange, MirrorConfig, MirrorState, PartitionReport, SourceTopic,
@@ -133,7 +133,7 @@ async fn clients_are_refused_until_the_stop_and_then_go_on_in_order() {
     assert!(refused.error_message.unwrap().contains("mirror old"));
     assert_eq!(mirrored.other_writes(), [POLICY_VIOLATION; 2]);
     assert_eq!(
-        refusal(partition.append(batch(0, 0, 1), AppendOrigin::PLAIN_MARKER, -1, now).await),
+        refusal(partition.append(batch(0, 0, 1), AppendOrigin::PLAIN_MARKER, Acks::All, now).await),
         AccessError::Mirrored
     );
 

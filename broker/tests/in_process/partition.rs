@@ -14,7 +14,8 @@ use milena::replica::leader::waiting_followers::Waiting;
 use milena::replica::log_dirs::committer::{Commit as _, Need};
 use milena::replica::log_dirs::{Directories, FoundDir};
 use milena::replica::partition::{
-    AccessError, AckWait, Appended, FetchSpec, Fetched, Found, Isolation, LeaderResponse, Partition, PartitionError,
+    AccessError, AckWait, Acks, Appended, FetchSpec, Fetched, Found, Isolation, LeaderResponse, Partition,
+    PartitionError,
 };
 use milena::replication::leader::sessions::FollowerSessions;
 use milena_metadata::record::LEADER_RECOVERED;
@@ -139,7 +140,7 @@ pub(crate) fn run<T>(future: impl Future<Output = T>) -> T {
     }
 }
 
-pub(crate) fn append(partition: &Arc<Partition>, value: &str, acks: i16) -> Appended {
+pub(crate) fn append(partition: &Arc<Partition>, value: &str, acks: Acks) -> Appended {
     run(partition.append(batch(value), AppendOrigin::Client, acks, NOW)).unwrap()
 }
 
@@ -187,10 +188,10 @@ fn the_high_watermark_of_another_leadership_acknowledges_nothing() {
         elect(&meanwhile, OTHER, 2, &[OTHER]);
         meanwhile.truncate_to(0, NOW, || Ok(())).unwrap();
         elect(&meanwhile, LOCAL, 3, &[LOCAL]);
-        append(&meanwhile, "another", 1);
+        append(&meanwhile, "another", Acks::Leader);
     };
     let owner = Arc::clone(partition);
-    let mut lost = Box::pin(partition.append(batch("lost"), AppendOrigin::Client, -1, NOW));
+    let mut lost = Box::pin(partition.append(batch("lost"), AppendOrigin::Client, Acks::All, NOW));
     let at_release = Arc::new(AtRelease {
         turn: Mutex::new(Some(Box::pin(async move { owner.with_log(|_| ()).await }))),
         act: Mutex::new(Some(Box::new(act))),
@@ -216,7 +217,7 @@ fn a_truncated_log_opens_after_a_crash() {
     let partition = &fixture.partition;
     elect(partition, LOCAL, 1, &[LOCAL]);
     for value in ["a", "b", "c"] {
-        outcome(append(partition, value, 1).wait).unwrap();
+        outcome(append(partition, value, Acks::Leader).wait).unwrap();
     }
     assert_eq!(partition.recovery_point(), 3);
 
@@ -243,7 +244,7 @@ fn a_sync_that_began_before_a_truncation_acknowledges_nothing() {
     let fixture = Fixture::new(1);
     let partition = &fixture.partition;
     elect(partition, LOCAL, 1, &[LOCAL]);
-    outcome(append(partition, "first", 1).wait).unwrap();
+    outcome(append(partition, "first", Acks::Leader).wait).unwrap();
 
     let (disk, meanwhile) = (fixture.disk.clone(), Arc::clone(partition));
     let (report, reported) = std::sync::mpsc::channel();
@@ -251,13 +252,13 @@ fn a_sync_that_began_before_a_truncation_acknowledges_nothing() {
         elect(&meanwhile, OTHER, 2, &[OTHER]);
         meanwhile.truncate_to(1, NOW, || Ok(())).unwrap();
         elect(&meanwhile, LOCAL, 3, &[LOCAL]);
-        let wait = append(&meanwhile, "new", -1).wait.unwrap();
+        let wait = append(&meanwhile, "new", Acks::All).wait.unwrap();
         disk.during_next_sync(move || {
             let seen = (is_over(&wait), meanwhile.high_watermark());
             report.send((wait, seen)).unwrap();
         });
     });
-    let lost = append(partition, "lost", 1).wait;
+    let lost = append(partition, "lost", Acks::Leader).wait;
 
     let (wait, before_its_own_sync) = reported.recv_timeout(PATIENCE).unwrap();
     assert_eq!(before_its_own_sync, (false, 1));
@@ -295,7 +296,7 @@ fn a_fetch_below_the_log_start_is_out_of_range_even_if_the_logs_diverge() {
     let partition = &fixture.partition;
     for (leader_epoch, value) in [(1, "a"), (1, "b"), (1, "c"), (5, "d")] {
         elect(partition, LOCAL, leader_epoch, &[LOCAL]);
-        append(partition, value, 1);
+        append(partition, value, Acks::Leader);
     }
     partition.with_log_blocking(|log| log.delete_records(2, 4, Reason::DeleteRecords)).unwrap();
     // The reader's last record has epoch 3, which this log does not know.
@@ -323,7 +324,7 @@ fn a_fetch_without_room_for_records_reads_nothing_from_the_disk() {
     let Fixture { disk, partition, .. } = &Fixture::new(i64::MAX);
     elect(partition, LOCAL, 1, &[LOCAL]);
     for _ in 0..200 {
-        append(partition, "value", 1);
+        append(partition, "value", Acks::Leader);
     }
     for isolation in [Isolation::ReadUncommitted, Isolation::ReadCommitted] {
         let reads = |fetch_offset, max_bytes| {
@@ -351,10 +352,11 @@ async fn the_next_leader_appends_a_batch_that_came_during_the_handover() {
     let Fixture { host, partition, .. } = &Fixture::new(i64::MAX);
     elect(partition, OTHER, 1, &[LOCAL, OTHER]);
     let handover = host.handovers.begin();
-    let (appended, ()) = tokio::join!(partition.append(batch("early"), AppendOrigin::Client, 1, NOW), async {
-        elect(partition, LOCAL, 2, &[LOCAL, OTHER]);
-        drop(handover);
-    });
+    let (appended, ()) =
+        tokio::join!(partition.append(batch("early"), AppendOrigin::Client, Acks::Leader, NOW), async {
+            elect(partition, LOCAL, 2, &[LOCAL, OTHER]);
+            drop(handover);
+        });
     assert_eq!(appended.unwrap().info.last_offset, 0);
 }
 
@@ -363,7 +365,7 @@ async fn the_next_leader_appends_a_batch_that_came_during_the_handover() {
 async fn the_last_leader_refuses_when_the_handover_is_over() {
     let Fixture { host, partition, .. } = &Fixture::new(i64::MAX);
     elect(partition, LOCAL, 1, &[LOCAL, OTHER]);
-    let wait = append(partition, "late", -1).wait.unwrap();
+    let wait = append(partition, "late", Acks::All).wait.unwrap();
     let handover = host.handovers.begin();
     elect(partition, OTHER, 2, &[OTHER]);
     assert!(!is_over(&wait));
@@ -402,7 +404,7 @@ fn a_fetch_that_a_truncation_overtakes_finds_no_damage() {
     let Fixture { partition, .. } = &Fixture::new(i64::MAX);
     elect(partition, LOCAL, 1, &[LOCAL, OTHER]);
     for value in ["a", "b"] {
-        append(partition, value, 1);
+        append(partition, value, Acks::Leader);
     }
     let fetch = first_fetch();
     let local = partition.read_for_follower(&fetch, 1_000, true, NOW).unwrap().found.take_local().unwrap();
@@ -423,7 +425,7 @@ fn a_read_in_the_middle_of_a_truncation_finds_no_damage() {
     let Fixture { disk, partition, .. } = &Fixture::new(i64::MAX);
     elect(partition, LOCAL, 1, &[LOCAL, OTHER]);
     for value in ["a", "b", "c"] {
-        append(partition, value, 1);
+        append(partition, value, Acks::Leader);
     }
     elect(partition, OTHER, 2, &[OTHER]);
 
@@ -444,7 +446,7 @@ fn a_truncation_lowers_the_checkpoints_of_the_log_start_and_of_the_cleaner() {
     let partition = &fixture.partition;
     elect(partition, LOCAL, 1, &[LOCAL]);
     for value in ["a", "b", "c"] {
-        append(partition, value, 1);
+        append(partition, value, Acks::Leader);
     }
     partition.with_log_blocking(|log| {
         log.cleaned_up_to(&log.cleanable(), 3);
@@ -460,7 +462,7 @@ fn a_truncation_lowers_the_checkpoints_of_the_log_start_and_of_the_cleaner() {
     partition.truncate_to(1, NOW, write).unwrap();
     elect(partition, LOCAL, 3, &[LOCAL]);
     for value in ["x", "y"] {
-        append(partition, value, 1);
+        append(partition, value, Acks::Leader);
     }
     fixture.disk.crash(Crash::Process);
     let restarted = Fixture::open(fixture.disk.clone(), i64::MAX);
@@ -473,7 +475,7 @@ fn a_truncation_lowers_the_checkpoints_of_the_log_start_and_of_the_cleaner() {
 fn delete_records_ends_with_the_leadership() {
     let Fixture { partition, .. } = &Fixture::new(i64::MAX);
     elect(partition, LOCAL, 1, &[LOCAL]);
-    append(partition, "a", 1);
+    append(partition, "a", Acks::Leader);
     let mut deleted = Box::pin(partition.delete_records(-1, Reason::DeleteRecords));
     partition.with_log_blocking(|_| {
         assert!(deleted.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Wake, Waker};
 
+use milena::replica::partition::{Acks, Preconditions};
 use milena_partition_core::FollowerFetch;
 use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
 use milena_storage::{AppendOrigin, CompressionType, LogConfig};
@@ -60,7 +61,8 @@ fn a_producer_that_waits_for_the_append_lock_is_woken_once() {
         let fixture = Fixture::new(i64::MAX);
         let partition = &fixture.partition;
         elect(partition, LOCAL, 1, &[LOCAL]);
-        let produce = || async { drop(partition.append(batch("v"), AppendOrigin::Client, -1, NOW).await.unwrap()) };
+        let produce =
+            || async { drop(partition.append(batch("v"), AppendOrigin::Client, Acks::All, NOW).await.unwrap()) };
         let mut executor = Executor::new((0..producers).map(|_| Box::pin(produce()) as Task<'_>));
 
         partition.with_log_blocking(|_| assert_eq!(executor.run(), 0));
@@ -75,7 +77,7 @@ fn a_producer_that_waits_for_its_acknowledgement_is_woken_once() {
         let fixture = Fixture::new(i64::MAX);
         let partition = &fixture.partition;
         elect(partition, LOCAL, 1, &[LOCAL, OTHER]);
-        let waits = (0..producers).map(|_| append(partition, "v", -1).wait.unwrap());
+        let waits = (0..producers).map(|_| append(partition, "v", Acks::All).wait.unwrap());
         let mut executor = Executor::new(waits.map(|wait| Box::pin(async { wait.done().await.unwrap() }) as Task<'_>));
         assert_eq!(executor.run(), 0);
 
@@ -100,10 +102,13 @@ async fn markers_and_coordinators_do_not_queue_behind_slow_validations() {
 
     let marker = EndTransactionMarker { result: TransactionResult::Abort, coordinator_epoch: 0 }.batch(7, 0, NOW);
     let appends: [Task<'_>; 3] = [
-        Box::pin(async { drop(partition.append(batch("client"), AppendOrigin::Client, -1, NOW).await.unwrap()) }),
-        Box::pin(async { drop(partition.append(marker, AppendOrigin::PLAIN_MARKER, -1, NOW).await.unwrap()) }),
         Box::pin(async {
-            drop(partition.append_in_term(1, batch("v"), AppendOrigin::Coordinator, NOW).await.unwrap());
+            drop(partition.append(batch("client"), AppendOrigin::Client, Acks::All, NOW).await.unwrap())
+        }),
+        Box::pin(async { drop(partition.append(marker, AppendOrigin::PLAIN_MARKER, Acks::All, NOW).await.unwrap()) }),
+        Box::pin(async {
+            let prepared = partition.prepare_urgently(batch("v"), AppendOrigin::Coordinator, NOW);
+            drop(partition.append_if(Preconditions::default(), prepared, Acks::All, NOW).await.unwrap());
         }),
     ];
     let mut executor = Executor::new(appends.into_iter());

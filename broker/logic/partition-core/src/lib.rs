@@ -12,6 +12,7 @@
 //! Source: `kafka.cluster.Partition`, `kafka.cluster.Replica`, `AbstractFetcherThread`; KIP-101, 279, 320, 497, 595, 841,
 //! 903, 966. Absent: IO, clocks, threads, sockets. `broker/testing/sim-partition` runs several cores against each other.
 
+mod acks;
 mod alter_partition;
 mod batch_order;
 mod context;
@@ -25,6 +26,7 @@ mod published;
 mod reading;
 mod remote_replica;
 
+pub use acks::Acks;
 pub use alter_partition::{AlterPartition, AlterPartitionOutcome, InSyncReplica};
 pub use batch_order::{BrokerRefusals, ConnectionRefusals, ReachedTopic, SentBatch, SequenceGap};
 pub use context::{Context, Settings};

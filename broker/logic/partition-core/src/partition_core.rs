@@ -9,6 +9,7 @@ use milena_protocol::{BrokenInvariant, LeaderEpoch, Offset, invariant};
 use milena_storage::leader_epochs::EpochEndOffset;
 use milena_storage::{LogPosition, TransactionalWriter};
 
+use crate::acks::Acks;
 use crate::alter_partition::AlterPartition;
 use crate::batch_order::{self, SequenceGap};
 use crate::context::{Context, Settings};
@@ -342,14 +343,14 @@ impl PartitionCore {
     ///
     /// # Errors
     /// Those of [`Published::check_leader`]; `NotLeader` for another epoch than expected; `NotEnoughReplicas` for
-    /// `acks=-1`.
-    pub fn check_append(&self, expected_epoch: Option<LeaderEpoch>, acks: i16) -> Result<LeaderEpoch, AccessError> {
+    /// `acks=all`.
+    pub fn check_append(&self, expected_epoch: Option<LeaderEpoch>, acks: Acks) -> Result<LeaderEpoch, AccessError> {
         let published = self.published();
         let leader_epoch = published.check_leader(-1)?;
         if expected_epoch.is_some_and(|expected| expected != leader_epoch) {
             return Err(AccessError::NotLeader);
         }
-        if acks == -1 && !published.has_enough_in_sync {
+        if acks == Acks::All && !published.has_enough_in_sync {
             return Err(AccessError::NotEnoughReplicas);
         }
         Ok(leader_epoch)
@@ -367,10 +368,10 @@ impl PartitionCore {
     /// The condition for acknowledging records that end at `end_offset`; `None` if they can be acknowledged now. Call
     /// it after [`PartitionCore::on_log`], under the same append lock. A duplicate waits too, because its first append
     /// may not be safe yet.
-    pub fn acknowledgement(&self, acks: i16, end_offset: Offset) -> Option<AckWait> {
+    pub fn acknowledgement(&self, acks: Acks, end_offset: Offset) -> Option<AckWait> {
         let must_flush = self.log.flushed < end_offset && (self.settings.counts_flushed() || self.is_sync_due());
-        let flushed = (acks != 0 && must_flush).then_some(end_offset);
-        let high_watermark = (acks == -1 && self.high_watermark < end_offset).then_some(end_offset);
+        let flushed = (acks != Acks::None && must_flush).then_some(end_offset);
+        let high_watermark = (acks == Acks::All && self.high_watermark < end_offset).then_some(end_offset);
 
         // After a resignation during the append, the wait ends at once, with an error.
         let waits = flushed.is_some() || high_watermark.is_some() || self.has_resigned;

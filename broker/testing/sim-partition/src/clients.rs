@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use milena_partition_core::AccessError;
+use milena_partition_core::{AccessError, Acks};
 use milena_protocol::record_batch::batches;
 use milena_protocol::records::{BatchBuilder, Header};
 use milena_protocol::types::NO_LEADER_EPOCH;
@@ -58,8 +58,8 @@ impl Producer {
         self.in_flight.is_empty()
     }
 
-    fn acks(&self) -> i16 {
-        if Producer::is_idempotent(self.index as u64) { -1 } else { 1 }
+    fn acks(&self) -> Acks {
+        if Producer::is_idempotent(self.index as u64) { Acks::All } else { Acks::Leader }
     }
 
     pub(crate) fn on_tick(&mut self, leader: Option<i32>, world: &mut World) {
@@ -82,7 +82,7 @@ impl Producer {
     fn next(&mut self, world: &mut World) -> Batch {
         let count = world.random.random_range(1..=world.profile.batch_records_max);
         let mut builder = BatchBuilder::new();
-        if self.acks() == -1 {
+        if self.acks() == Acks::All {
             builder = builder.producer(self.index as i64, 0, self.next_number as i32);
         }
         for number in self.next_number..self.next_number + count {
@@ -109,7 +109,7 @@ impl Producer {
         self.connection = world.next_connection();
         self.leader = leader.unwrap_or(self.leader);
         self.last_answer = world.now;
-        if self.acks() == 1 {
+        if self.acks() == Acks::Leader {
             self.in_flight.clear();
         }
         for batch in &self.in_flight {

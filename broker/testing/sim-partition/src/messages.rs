@@ -6,7 +6,7 @@ use std::sync::Arc;
 use milena_metadata::MetadataImage;
 use milena_metadata::decide::ChangeTier;
 use milena_metadata::log_report::LogReport;
-use milena_partition_core::{AccessError, AlterPartition, AlterPartitionOutcome, FetchOutcome, FollowerFetch};
+use milena_partition_core::{AccessError, Acks, AlterPartition, AlterPartitionOutcome, FetchOutcome, FollowerFetch};
 use milena_protocol::file_range::FileRange;
 use milena_protocol::record_batch::BatchHeader;
 use milena_protocol::{LeaderEpoch, Offset};
@@ -78,7 +78,7 @@ pub(crate) enum Message {
     },
     Produce {
         batch: u64,
-        acks: i16,
+        acks: Acks,
         records: Bytes,
     },
     ProduceAnswer {

@@ -169,8 +169,8 @@ fn the_slowest_in_sync_replica_holds_the_high_watermark() {
 #[test]
 fn below_min_insync_replicas_nothing_is_taken_and_nothing_is_committed() {
     let mut test = Test::leading(&[1]);
-    assert_eq!(test.core.check_append(None, -1), Err(AccessError::NotEnoughReplicas));
-    assert_eq!(test.core.check_append(None, 1), Ok(3));
+    assert_eq!(test.core.check_append(None, Acks::All), Err(AccessError::NotEnoughReplicas));
+    assert_eq!(test.core.check_append(None, Acks::Leader), Ok(3));
     assert_eq!(test.high_watermark(), 5);
     let settings = Settings { min_in_sync_replicas: 1, flush_messages: i64::MAX, replica_lag_time_max_ms: LAG_MS };
     assert_eq!(test.run(|core, context| core.on_settings(settings, context)).high_watermark, Some(10));
@@ -303,11 +303,11 @@ fn with_flush_messages_1_only_flushed_records_count() {
     let effects = test.metadata(&registration(1, 3, 7, &[1, 2]));
     assert!(effects.sync, "what it has not flushed yet is to be committed, too");
     assert_eq!(test.fetch(2, 12, 10).unwrap().high_watermark, None, "the leader has flushed 5 records");
-    let wait = test.core.acknowledgement(1, 10).expect("acks=1 waits for the disk");
+    let wait = test.core.acknowledgement(Acks::Leader, 10).expect("acks=1 waits for the disk");
     assert_eq!((wait.high_watermark, wait.flushed), (None, Some(10)));
     assert_eq!(test.run(|core, context| core.on_log(log(10, 10), context)).high_watermark, Some(10));
     assert_eq!(wait.outcome(&test.core.published()), Some(Ok(())));
-    assert_eq!(test.core.acknowledgement(-1, 10), None);
+    assert_eq!(test.core.acknowledgement(Acks::All, 10), None);
 }
 
 #[test]
@@ -389,7 +389,7 @@ fn a_follower_says_that_it_has_records_only_once_they_are_flushed() {
 #[test]
 fn a_wait_goes_on_in_the_next_epoch_of_the_same_leader() {
     let mut test = Test::leading(&[1, 2]);
-    let wait = test.core.acknowledgement(-1, 10).expect("2 has not fetched yet");
+    let wait = test.core.acknowledgement(Acks::All, 10).expect("2 has not fetched yet");
     _ = test.metadata(&registration(1, 4, 8, &[1, 2]));
     assert_eq!(wait.outcome(&test.core.published()), None);
     _ = test.metadata(&registration(1, 5, 9, &[1]));
@@ -403,13 +403,13 @@ fn a_wait_goes_on_in_the_next_epoch_of_the_same_leader() {
 #[test]
 fn waits_end_with_the_term_and_the_end_of_a_partition_is_final() {
     let mut test = Test::leading(&[1, 2]);
-    let wait = test.core.acknowledgement(-1, 10).expect("2 has not fetched yet");
+    let wait = test.core.acknowledgement(Acks::All, 10).expect("2 has not fetched yet");
     assert_eq!(wait.outcome(&test.core.published()), None);
     _ = test.metadata(&registration(2, 4, 8, &[1, 2]));
     assert_eq!(wait.outcome(&test.core.published()), Some(Err(AccessError::NotLeader)));
     test.core.on_failed();
     _ = test.metadata(&registration(1, 5, 9, &[1, 2]));
-    assert_eq!(test.core.check_append(None, 1), Err(AccessError::Offline));
+    assert_eq!(test.core.check_append(None, Acks::Leader), Err(AccessError::Offline));
     test.core.on_deleted();
     assert_eq!(wait.outcome(&test.core.published()), Some(Err(AccessError::Deleted)));
 }
@@ -417,10 +417,10 @@ fn waits_end_with_the_term_and_the_end_of_a_partition_is_final() {
 #[test]
 fn a_coordinator_appends_only_in_the_epoch_in_which_it_decided() {
     let mut test = Test::leading(&[1, 2]);
-    assert_eq!(test.core.check_append(Some(3), -1), Ok(3));
-    assert_eq!(test.core.check_append(Some(2), -1), Err(AccessError::NotLeader));
+    assert_eq!(test.core.check_append(Some(3), Acks::All), Ok(3));
+    assert_eq!(test.core.check_append(Some(2), Acks::All), Err(AccessError::NotLeader));
     test.core.on_stopped();
-    assert_eq!(test.core.check_append(None, 1), Err(AccessError::NotLeader));
+    assert_eq!(test.core.check_append(None, Acks::Leader), Err(AccessError::NotLeader));
 }
 
 #[test]
@@ -432,7 +432,7 @@ fn alone_its_log_end_is_the_high_watermark() {
     assert_eq!(effects.high_watermark, Some(10), "min.insync.replicas above the number of replicas is capped");
     assert_eq!(test.run(|core, context| core.on_log(log(12, 5), context)).high_watermark, Some(12));
     assert_eq!(test.run(|core, context| core.on_log(log(12, 5), context)).high_watermark, None);
-    assert_eq!(test.core.acknowledgement(-1, 12), None);
+    assert_eq!(test.core.acknowledgement(Acks::All, 12), None);
 }
 
 /// A log that is closed is not on a failing disk, and metadata that comes late must not give it a leader.
@@ -500,10 +500,13 @@ fn a_log_with_a_later_epoch_is_led_only_in_a_still_later_one() {
     let mut test = Test::new(i64::MAX);
     _ = test.run(|core, context| core.on_log(LogPosition { last_epoch: 12, ..log(10, 10) }, context));
     _ = test.metadata(&registration(1, 3, 7, &[1, 2]));
-    assert_eq!((test.core.epoch_ahead(), test.core.check_append(None, 1)), (Some(12), Err(AccessError::NotLeader)));
+    assert_eq!(
+        (test.core.epoch_ahead(), test.core.check_append(None, Acks::Leader)),
+        (Some(12), Err(AccessError::NotLeader))
+    );
 
     assert_eq!(test.metadata(&registration(1, 13, 8, &[1, 2])).start_leader_epoch, Some(13));
-    assert_eq!((test.core.epoch_ahead(), test.core.check_append(None, 1)), (None, Ok(13)));
+    assert_eq!((test.core.epoch_ahead(), test.core.check_append(None, Acks::Leader)), (None, Ok(13)));
 }
 
 #[test]

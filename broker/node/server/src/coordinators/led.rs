@@ -11,13 +11,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
+use bytes::BytesMut;
 use futures_util::FutureExt as _;
 use kafka_protocol::ResponseError;
 use milena_controller::Change;
 use milena_coordinator::{Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, Shard, Ticket, ValueVersions};
 use milena_protocol::control_record::EndTransactionMarker;
-use milena_protocol::{LeaderEpoch, Offset};
-use milena_replica::replica::partition::{AccessError, AckWait, AppendFailure, Partition};
+use milena_protocol::{LeaderEpoch, Offset, Timestamp};
+use milena_replica::replica::partition::{
+    AccessError, AckWait, Acks, AppendFailure, Appended, Partition, Preconditions,
+};
 use milena_storage::{AppendOrigin, Reason};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -394,7 +397,7 @@ impl<S: Shard> LedShard<S> {
 
         let now = self.context.wall();
         let batch = marker.batch(producer.producer_id, producer.producer_epoch, now);
-        let appended = self.partition.append_in_term(self.leader_epoch, batch, origin, now).await?;
+        let appended = self.append_batch(batch, origin, now).await?;
         if !appended.info.duplicate {
             active.end = appended.info.last_offset + 1;
             active.shard.complete_transaction(producer, marker.result);
@@ -510,6 +513,18 @@ impl<S: Shard> LedShard<S> {
         });
     }
 
+    /// Appends with `acks=all`, if this broker still leads in the epoch in which it loaded the shard.
+    async fn append_batch(
+        &self,
+        batch: BytesMut,
+        origin: AppendOrigin,
+        now: Timestamp,
+    ) -> Result<Appended, AppendFailure> {
+        let prepared = self.partition.prepare_urgently(batch, origin, now);
+        let expected = Preconditions { leader_epoch: Some(self.leader_epoch), ..Preconditions::default() };
+        self.partition.append_if(expected, prepared, Acks::All, now).await
+    }
+
     /// Takes the records out of `outcome`, appends them, and applies them if its soft changes do not supersede them.
     async fn append(
         &self,
@@ -527,7 +542,7 @@ impl<S: Shard> LedShard<S> {
         while let Some(mut records) = parts.pop() {
             let now = self.context.wall();
             let batch = encode(&records, versions, producer, now, self.context.codec())?;
-            match self.partition.append_in_term(self.leader_epoch, batch, origin, now).await {
+            match self.append_batch(batch, origin, now).await {
                 Ok(appended) => {
                     let first_offset = appended.info.first_offset;
                     active.end = appended.info.last_offset + 1;

@@ -16,7 +16,7 @@ use milena_metadata::record::NO_LEADER;
 use milena_protocol::LeaderEpoch;
 use milena_protocol::control_record::EndTransactionMarker;
 use milena_replica::replica::Replicas;
-use milena_replica::replica::partition::{AccessError, AckWait, AppendFailure, PartitionError};
+use milena_replica::replica::partition::{AccessError, AckWait, Acks, AppendFailure, PartitionError, Preconditions};
 use milena_storage::AppendError;
 use milena_storage::AppendOrigin;
 use milena_storage::env::Clock;
@@ -121,11 +121,9 @@ impl Markers {
             let partition = self.replicas.get(topic.id, index).map_err(|error| to_response_error(&error.into()))?;
             let now = self.clock.now();
             let batch = marker.batch(producer.producer_id, producer.producer_epoch, now);
-            let appended = match leader_epoch {
-                Some(leader_epoch) => partition.append_in_term(leader_epoch, batch, origin, now).await,
-                None => partition.append(batch, origin, -1, now).await,
-            };
-            appended.map(|appended| appended.wait)
+            let prepared = partition.prepare_urgently(batch, origin, now);
+            let expected = Preconditions { leader_epoch, ..Preconditions::default() };
+            partition.append_if(expected, prepared, Acks::All, now).await.map(|appended| appended.wait)
         };
         wait.map_err(|error| to_response_error(&error))
     }

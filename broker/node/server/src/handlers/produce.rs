@@ -48,7 +48,7 @@ use super::{Reply, encode};
 use crate::node::Node;
 use milena_metadata::decide::is_internal;
 use milena_replica::metrics::traffic::Counted;
-use milena_replica::replica::partition::{AckWait, AppendFailure, Appended, Partition};
+use milena_replica::replica::partition::{AckWait, Acks, AppendFailure, Appended, Partition, Preconditions};
 
 /// First version whose records are batches.
 const BATCHES: i16 = 3;
@@ -368,9 +368,7 @@ async fn append(
         None => AppendOrigin::Client,
     };
 
-    if !(-1..=1).contains(&acks) {
-        return Err(ResponseError::InvalidRequiredAcks.into());
-    }
+    let acks = Acks::from_code(acks).ok_or(ResponseError::InvalidRequiredAcks)?;
     if is_internal(&topic.name) && context.client_id != ADMIN_CLIENT {
         return Err(ResponseError::InvalidTopicException.into());
     }
@@ -381,9 +379,10 @@ async fn append(
     } else {
         Ok(partition.prepare(records, origin, now).await)
     };
-    let mut holds = |gap| order.holds(topic, gap);
+    let mut must_wait = |gap| order.holds(topic, gap);
+    let expected = Preconditions { must_wait: Some(&mut must_wait), ..Preconditions::default() };
     let refusal = match prepared {
-        Ok(prepared) => match partition.append_prepared(prepared, &mut holds, acks, now).await {
+        Ok(prepared) => match partition.append_if(expected, prepared, acks, now).await {
             Ok(appended) => return Ok((appended, partition)),
             Err(failure) => error_of_append(&failure, partition.log_start_offset()),
         },

@@ -17,9 +17,9 @@ use milena_replica::env::spawn_blocking;
 use milena_replica::fetch::Copies;
 use milena_replica::fetch::read::checked;
 use milena_replica::replica::partition::{
-    AccessError, AppendFailure, FetchSpec, Found, Isolation, Partition, PartitionError,
+    AccessError, Acks, AppendFailure, FetchSpec, Found, Isolation, Partition, PartitionError, Preconditions,
 };
-use milena_storage::AppendError;
+use milena_storage::{AppendError, AppendOrigin};
 use tokio::time::timeout;
 use uuid::Uuid;
 
@@ -120,7 +120,12 @@ async fn append(
     if !has_turn {
         return Ok(SchemaLogResponse::Conflict);
     }
-    let result = partition.append_at(at.leader_epoch, at.offset, BytesMut::from(batch), node.now()).await;
+
+    let now = node.now();
+    let prepared = partition.prepare(BytesMut::from(batch), AppendOrigin::Client, now).await;
+    let expected =
+        Preconditions { leader_epoch: Some(at.leader_epoch), log_end_offset: Some(at.offset), must_wait: None };
+    let result = partition.append_if(expected, prepared, Acks::All, now).await;
     if matches!(result, Err(AppendFailure::Log(AppendError::UnexpectedAppendOffset(_)))) {
         return Ok(SchemaLogResponse::Conflict);
     }

@@ -23,7 +23,7 @@ use milena_replica::env::{Threads, spawn_blocking};
 use milena_replica::fetch::Copies;
 use milena_replica::fetch::read::checked;
 use milena_replica::node::ReplicaNode;
-use milena_replica::replica::partition::{AccessError, FetchSpec, Found, Isolation, Partition, PartitionError};
+use milena_replica::replica::partition::{AccessError, Acks, FetchSpec, Found, Isolation, Partition, PartitionError};
 use milena_replica::replica::waiters::FetchWaiter;
 use milena_share::{Cause, Composed, DeadLetterConfig, DeadRecord, Letters, ShareSettings};
 use milena_storage::{AppendOrigin, CompressionType, LogConfig};
@@ -267,7 +267,8 @@ impl DeadLetterTopics {
         let partition = self.node.replicas.get(topic_id, index).map_err(io::Error::other)?;
         let now = self.node.now();
         // This future is dropped when the window ends, and that must not interrupt an append.
-        let appending = tokio::spawn(async move { partition.append(records, AppendOrigin::Client, -1, now).await });
+        let appending =
+            tokio::spawn(async move { partition.append(records, AppendOrigin::Client, Acks::All, now).await });
         let appended = appending.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
         let Some(wait) = appended.wait else { return Ok(()) };
         timeout(TIMEOUT, wait.done()).await?.map_err(io::Error::other)

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::BytesMut;
 use milena_partition_core::{
-    AccessError, AckWait, FetchOutcome, FollowerFetch, Published, ReadPosition, read_position,
+    AccessError, AckWait, Acks, FetchOutcome, FollowerFetch, Published, ReadPosition, read_position,
 };
 use milena_protocol::types::NO_LEADER_EPOCH;
 use milena_protocol::{LeaderEpoch, Offset};
@@ -33,7 +33,7 @@ pub(crate) struct Append {
     from: Address,
     connection: u64,
     batch: u64,
-    acks: i16,
+    acks: Acks,
     pub(crate) leader_epoch: LeaderEpoch,
     first_offset: Offset,
     values: Vec<u64>,
@@ -68,7 +68,7 @@ impl Append {
     }
 
     fn acknowledge(&self, published: &Published, history: &mut History) {
-        if self.acks == -1 {
+        if self.acks == Acks::All {
             history.acknowledge(self.leader, self.leader_epoch, published, self.first_offset, &self.values);
         }
     }
@@ -81,7 +81,7 @@ impl Process {
         from: Address,
         connection: u64,
         batch: u64,
-        acks: i16,
+        acks: Acks,
         records: &[u8],
         contents: &mut Contents,
         world: &mut World,
@@ -158,7 +158,7 @@ impl Process {
         }
         self.on_log_changed(world);
         let wait = self.core.acknowledgement(append.acks, info.last_offset + 1);
-        Ok(wait.filter(|_| append.acks != -1 || !world.has(Planted::AcknowledgeBeforeReplication)))
+        Ok(wait.filter(|_| append.acks != Acks::All || !world.has(Planted::AcknowledgeBeforeReplication)))
     }
 
     /// A log that was opened again or truncated reads its last segments to recognise a batch: at least one full segment.

@@ -138,26 +138,26 @@ fn min_insync_replicas_may_be_the_number_of_replicas() {
     let mut test = Test::leading(&[1, 2]);
     let settings = Settings { min_in_sync_replicas: 3, flush_messages: i64::MAX, replica_lag_time_max_ms: LAG_MS };
     _ = test.run(|core, context| core.on_settings(settings, context));
-    assert_eq!(test.core.check_append(None, -1), Err(AccessError::NotEnoughReplicas));
+    assert_eq!(test.core.check_append(None, Acks::All), Err(AccessError::NotEnoughReplicas));
 }
 
 #[test]
 fn an_acknowledgement_waits_for_exactly_what_its_acks_and_the_flush_setting_ask() {
     // Five of ten records are flushed and committed.
     for (flush_messages, acks, end_offset, waits_for) in [
-        (i64::MAX, 1, 10, None),
-        (i64::MAX, -1, 5, None),
-        (i64::MAX, -1, 6, Some((Some(6), None))),
-        (6, 1, 10, None),
-        (5, 1, 10, Some((None, Some(10)))),
-        (5, 0, 10, None),
-        (1, 1, 5, None),
-        (1, -1, 6, Some((Some(6), Some(6)))),
+        (i64::MAX, Acks::Leader, 10, None),
+        (i64::MAX, Acks::All, 5, None),
+        (i64::MAX, Acks::All, 6, Some((Some(6), None))),
+        (6, Acks::Leader, 10, None),
+        (5, Acks::Leader, 10, Some((None, Some(10)))),
+        (5, Acks::None, 10, None),
+        (1, Acks::Leader, 5, None),
+        (1, Acks::All, 6, Some((Some(6), Some(6)))),
     ] {
         let mut test = Test::new(flush_messages);
         _ = test.metadata(&registration(1, 3, 7, &[1, 2]));
         let wait = test.core.acknowledgement(acks, end_offset).map(|wait| (wait.high_watermark, wait.flushed));
-        assert_eq!(wait, waits_for, "flush.messages={flush_messages}, acks={acks}, end {end_offset}");
+        assert_eq!(wait, waits_for, "flush.messages={flush_messages}, {acks:?}, end {end_offset}");
     }
 }
 
@@ -166,7 +166,7 @@ fn a_leader_that_has_resigned_acknowledges_nothing() {
     let mut test = Test::leading(&[1, 2]);
     test.core.set_resigned(true);
     assert_eq!(test.core.published().standing, Standing::Followed { leader: -1 });
-    let wait = test.core.acknowledgement(1, 10).expect("it must not leave");
+    let wait = test.core.acknowledgement(Acks::Leader, 10).expect("it must not leave");
     assert_eq!(wait.outcome(&test.core.published()), Some(Err(AccessError::NotLeader)));
 }
 

@@ -18,7 +18,7 @@ use milena_storage::{
 };
 use uuid::Uuid;
 
-use super::{AccessError, AppendFailure, Partition, PartitionError};
+use super::{AccessError, Acks, AppendFailure, Partition, PartitionError};
 use crate::metrics::traffic::Counted;
 
 /// The states in which a leader copies.
@@ -63,7 +63,7 @@ impl Partition {
         let validator = self.validator(&records).await;
         let bytes = &mut records[..];
         let stamped = validator.run(move |_| Replicated::stamped(bytes, leader_epoch)).map_err(AppendError::from)?;
-        let (mut log, _) = self.lock_to_append(Some(leader_epoch), -1).await?;
+        let (mut log, _) = self.lock_to_append(Some(leader_epoch), Acks::All).await?;
         self.check_mirror(leader_epoch, &COPYING)?;
 
         self.predict_write(&log, stamped.records(), now);
@@ -80,12 +80,12 @@ impl Partition {
         leader_epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<Vec<(ProducerId, ProducerEpoch, Offset)>, AppendFailure> {
-        let (mut log, _) = self.lock_to_append(Some(leader_epoch), 1).await?;
+        let (mut log, _) = self.lock_to_append(Some(leader_epoch), Acks::Leader).await?;
         let open = log.open_transactions();
         if open.is_empty() {
             return Ok(open);
         }
-        self.core.lock().check_append(Some(leader_epoch), -1)?;
+        self.core.lock().check_append(Some(leader_epoch), Acks::All)?;
         self.check_mirror(leader_epoch, &[MirrorState::Forced])?;
 
         let result = self.write(|| log.abort_open_transactions(leader_epoch, now)).await;
@@ -98,7 +98,7 @@ impl Partition {
     /// # Errors
     /// `NotLeader`; `NotCopying` unless the topic is in the state `Ending` or `Forced`.
     pub async fn end_mirror(&self, leader_epoch: LeaderEpoch) -> Result<Option<Offset>, PartitionError> {
-        let (log, _) = self.lock_to_append(Some(leader_epoch), 1).await?;
+        let (log, _) = self.lock_to_append(Some(leader_epoch), Acks::Leader).await?;
         if !matches!(self.mirror_state(), Some(MirrorState::Ending | MirrorState::Forced)) {
             return Err(AccessError::NotCopying.into());
         }
