@@ -47,9 +47,10 @@ use crate::env::{self, FewTasks};
 use crate::metrics::traffic::{Counted, Meters};
 use crate::wake_chain;
 
+pub use appending::Preconditions;
 pub use following::{ExpectedTruncation, LeaderResponse, ResponseEffect};
 use metadata::Pending;
-pub use milena_partition_core::AccessError;
+pub use milena_partition_core::{AccessError, Acks};
 use mirroring::Mirrored;
 pub(super) use mirroring::{in_phase, mirror_phase};
 pub use outcome::{AckWait, AppendFailure, Appended, PartitionError};
