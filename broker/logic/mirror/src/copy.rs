@@ -147,8 +147,6 @@ pub struct PartitionCopy {
     aborts: Option<(Offset, Offset)>,
     /// After the cutover: the checksum of the source's last batch.
     last_crc: Option<u32>,
-    /// The last `delete.retention.ms` that was reported as shorter, and when to repeat that.
-    reported: Option<(i64, i64)>,
     open_transactions: Vec<Transaction>,
     aborted_transactions: Vec<Transaction>,
 }
@@ -225,7 +223,6 @@ impl PartitionCopy {
             next_writer_check_ms: 0,
             aborts: None,
             last_crc: None,
-            reported: None,
             open_transactions: Vec::new(),
             aborted_transactions: Vec::new(),
         }

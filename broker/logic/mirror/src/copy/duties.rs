@@ -14,8 +14,6 @@ use crate::failback::follows_back;
 const REPORT_MIN_MS: i64 = 1_000;
 /// The longest pause between two reports of `Reached`.
 const REPORT_MAX_MS: i64 = 3_600_000;
-/// The pause before a value is reported again. An older controller never stores it.
-const REPEAT_MS: i64 = 30_000;
 /// A copy with less lag than this gets no warning, however short `delete.retention.ms` is.
 const WARNING_MIN_MS: i64 = 2_000;
 /// The interval between checks whether the source mirrors a stopped partition back from this cluster.
@@ -145,7 +143,7 @@ impl PartitionCopy {
                 Some(if reports { Finding::Reached(parted, self.tombstones_ms(None)) } else { Finding::Joined })
             }
             _ if self.metadata.state == MirrorState::Forced => None,
-            _ => self.state_to_report(local, now),
+            _ => self.state_to_report(local),
         }?;
         self.next_report_ms = now.steady_ms + REPORT_MIN_MS;
         Some(finding)
@@ -166,7 +164,7 @@ impl PartitionCopy {
 
     /// Returns the state that the next leader needs to evaluate a gap, if the metadata has an older `Reached` or a
     /// longer `delete.retention.ms`.
-    fn state_to_report(&mut self, local: LocalLog, now: Now) -> Option<Finding> {
+    fn state_to_report(&self, local: LocalLog) -> Option<Finding> {
         let stored = self.metadata.stored;
         let known_ms = self.tombstones_ms(stored.reached);
         let interval_ms = known_ms.map_or(REPORT_MAX_MS, |ms| (ms / 10).clamp(REPORT_MIN_MS, REPORT_MAX_MS));
@@ -178,11 +176,10 @@ impl PartitionCopy {
         if let Some(reached) = self.lag.reached().filter(|new| new.offset <= local.high_watermark).filter(is_due) {
             return Some(Finding::Reached(reached, self.tombstones_ms(Some(reached))));
         }
-        let shorter_ms = known_ms.filter(|known| stored.tombstones_ms.is_none_or(|stored| *known < stored))?;
-        if self.reported.is_some_and(|(value, repeats_at_ms)| value == shorter_ms && now.steady_ms < repeats_at_ms) {
+        let is_shorter = known_ms.is_some_and(|known| stored.tombstones_ms.is_none_or(|stored| known < stored));
+        if !is_shorter {
             return None;
         }
-        self.reported = Some((shorter_ms, now.steady_ms + REPEAT_MS));
         Some(Finding::Reached(stored.reached?, known_ms))
     }
 
