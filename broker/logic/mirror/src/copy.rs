@@ -9,6 +9,7 @@
 pub mod batches;
 mod cleanup_history;
 mod duties;
+mod invariants;
 mod lag;
 mod losses;
 mod responses;
@@ -374,8 +375,10 @@ impl PartitionCopy {
     }
 
     fn enter(&mut self, phase: Phase) {
-        self.phase = phase;
-        self.step += 1;
+        if self.passes(self.check_transition(&phase)) {
+            self.phase = phase;
+            self.step += 1;
+        }
     }
 
     fn fail(&mut self, reason: String) {

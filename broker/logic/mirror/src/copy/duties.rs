@@ -53,7 +53,7 @@ impl PartitionCopy {
         }
 
         let start = self.start_to_follow(local).min(local.high_watermark);
-        if start > local.start {
+        if start > local.start && self.passes(self.check_log_start(start, local)) {
             // The next response reports the log start again.
             // Clearing it keeps a log start that cannot move from blocking the cutover.
             if start == self.source_start {
@@ -146,7 +146,7 @@ impl PartitionCopy {
             _ => self.state_to_report(local),
         }?;
         self.next_report_ms = now.steady_ms + REPORT_MIN_MS;
-        Some(finding)
+        self.passes(self.check_finding(finding, local)).then_some(finding)
     }
 
     fn parting(&self, end: Offset, local: LocalLog, now: Now) -> Parting {

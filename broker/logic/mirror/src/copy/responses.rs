@@ -248,7 +248,9 @@ impl PartitionCopy {
         }
         self.gap = None;
         let records = served.records.slice(..batches.iter().map(Batch::size).sum::<usize>());
-        Ok(Some(Append { moves_log: at != local.end, at, records, last_epoch: batches.last().and_then(Batch::epoch) }))
+        let append =
+            Append { moves_log: at != local.end, at, records, last_epoch: batches.last().and_then(Batch::epoch) };
+        Ok(self.passes(self.check_append(&append, request.route, local)).then_some(append))
     }
 
     fn on_nothing_new(&mut self, served: &Served<'_>, is_exhausted: bool) {
