@@ -143,7 +143,21 @@ impl Catalog {
         let old_point = self.intact().rfind(|(_, point)| point.time_ms < spare_from_ms).map(|(name, _)| name.time_ms);
         let cutoffs = self.prunes.values().map(|prune| prune.cutoff_ms).chain(old_point);
         let cutoff_ms = cutoffs.fold(spare_from_ms.min(newest.time_ms), i64::max);
-        Ok(Prune { kept, cutoff_ms })
+        let prune = Prune { kept, cutoff_ms };
+        self.check_prune(&prune);
+        Ok(prune)
+    }
+
+    /// Panics if the plan has a bug. The command then ends before it removes anything.
+    fn check_prune(&self, prune: &Prune) {
+        let Prune { kept, cutoff_ms } = prune;
+        let mut newest = self.intact().next_back().into_iter().chain(self.listed().next_back());
+        assert!(newest.all(|(name, _)| kept.contains(&name)), "{prune:?} removes the newest point");
+
+        // An earlier prune may still be removing objects.
+        let is_whole = |name: &Name| self.points.contains_key(name) && self.is_intact(*name);
+        assert!(kept.iter().all(is_whole), "{prune:?} keeps a point that may lack objects");
+        assert!(self.prunes.values().all(|earlier| earlier.cutoff_ms <= *cutoff_ms), "{prune:?} lowers the cutoff");
     }
 
     /// The names of all prune records, readable or not.

@@ -91,6 +91,7 @@ pub struct Buffer {
 impl Buffer {
     /// Adds an extent, and returns the chunks that must be written now.
     pub fn push(&mut self, topic: &str, extent: Extent, bytes: &[u8]) -> Vec<NewChunk> {
+        assert_eq!(extent.size, bytes.len(), "an index finds each extent by the sizes of those before it");
         let mut finished = Vec::new();
         if self.chunks.get(topic).is_some_and(|chunk| chunk.bytes.len() + bytes.len() > CHUNK_BYTES_MAX) {
             finished.extend(self.take(topic));

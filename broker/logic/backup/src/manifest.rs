@@ -130,12 +130,14 @@ impl Needs {
     }
 
     pub fn add(&mut self, manifest: &Manifest) {
-        for topic in manifest.topics.values() {
-            for (index, partition) in (0..).zip(&topic.partitions) {
-                for (chain, offsets) in partition.needed_offsets().filter(|(_, offsets)| !offsets.is_empty()) {
-                    let needed = self.0.entry((index, chain)).or_insert(offsets.clone());
-                    *needed = needed.start.min(offsets.start)..needed.end.max(offsets.end);
-                }
+        manifest.topics.values().for_each(|topic| self.add_topic(topic));
+    }
+
+    pub(crate) fn add_topic(&mut self, topic: &Topic) {
+        for (index, partition) in (0..).zip(&topic.partitions) {
+            for (chain, offsets) in partition.needed_offsets().filter(|(_, offsets)| !offsets.is_empty()) {
+                let needed = self.0.entry((index, chain)).or_insert(offsets.clone());
+                *needed = needed.start.min(offsets.start)..needed.end.max(offsets.end);
             }
         }
     }

@@ -5,6 +5,7 @@
 //!
 //! A chain is never repaired. After any doubt, a new chain begins at the source's log start.
 
+mod invariants;
 #[cfg(test)]
 mod tests;
 
@@ -157,19 +158,26 @@ impl Partition {
         let outcome = match &mut self.chain {
             None => None,
             Some(chain) if start > chain.end => Some(ChainEnd::Lost(chain.end..start)),
+            Some(chain) if !chain.is_ordered() => Some(ChainEnd::Replaced("its manifest has impossible offsets")),
             Some(chain) if start > chain.start && start >= chain.batches_end => None,
             Some(chain) if start < chain.start => Some(ChainEnd::Replaced("its log start offset has decreased")),
             Some(_) if doubt.is_some() => doubt.map(ChainEnd::Replaced),
             Some(chain) => {
+                let before = chain.clone();
                 chain.start = start;
                 chain.tombstones_ms = chain.tombstones_ms.min(cleanup.tombstones_ms);
+                let check = chain.check_growth(&before, None);
+                self.passes(check);
                 return None;
             }
         };
 
         self.attempt.target = None;
         self.attempt.new_chains += 1;
-        self.chain = Some(Chain::new(random & CHAIN_ID_MASK, start, cleanup, now));
+        let chain = Chain::new(random & CHAIN_ID_MASK, start, cleanup, now);
+        let check = chain.check_succession(self.chain.as_ref().map(|previous| previous.end), outcome.as_ref());
+        self.chain = Some(chain);
+        self.passes(check);
         if doubt.is_some() && self.attempt.new_chains > NEW_CHAINS_MAX {
             self.give_up("the source changes or deletes its records faster than they are saved");
         }
@@ -249,6 +257,7 @@ impl Partition {
             return Ok(None);
         }
 
+        let before = chain.clone();
         if first_gap(new, chain.end)?.is_some() {
             if chain.is_late_at(now) && is_inherited {
                 self.doubt("compaction may have removed tombstones that were not saved");
@@ -264,6 +273,10 @@ impl Partition {
 
         let position = known.iter().map(Batch::size).sum();
         let extent = chain.append(index, new, self.attempt.target.map_or(now, |(_, read_ms)| read_ms));
+        let check = chain.check_growth(&before, extent);
+        if !self.passes(check) {
+            return Ok(None);
+        }
         self.note_progress();
         Ok(extent.map(|extent| (extent, &records[position..position + extent.size])))
     }
@@ -286,8 +299,11 @@ impl Partition {
         } else if chain.is_late_at(now) && self.attempt.new_chains == 0 {
             self.doubt("compaction may have removed tombstones that were not saved");
         } else {
+            let before = chain.clone();
             chain.on_gap(now);
             chain.end = target;
+            let check = chain.check_growth(&before, None);
+            self.passes(check);
             self.attempt.has_new_gap = true;
             self.note_progress();
         }
@@ -351,7 +367,10 @@ impl Partition {
         chain.complete_ms = None;
         chain.tombstones_ms = cleanup.tombstones_ms;
         let batches_end = chain.batches_end.min(end);
-        self.saved = Some(Saved { chain: chain.id, start: chain.start, batches_end, end, is_late: chain.is_late });
+        let saved = Saved { chain: chain.id, start: chain.start, batches_end, end, is_late: chain.is_late };
+        if self.passes(self.check_saved(&saved)) {
+            self.saved = Some(saved);
+        }
     }
 
     pub fn has_transactions(&self) -> bool {

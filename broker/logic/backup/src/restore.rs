@@ -7,7 +7,7 @@ use milena_protocol::{Offset, Timestamp};
 use uuid::Uuid;
 
 use crate::chunk::{Chunk, Extent};
-use crate::manifest::Topic;
+use crate::manifest::{Needs, Topic};
 use crate::object::{Name, ObjectError};
 use crate::partition::Saved;
 
@@ -65,6 +65,7 @@ impl Replay {
         let mut replay = Self { partitions: partitions.collect(), chunks: Vec::new() };
         chunks.retain(|chunk| replay.needs(chunk));
         replay.chunks = chunks;
+        debug_assert!(replay.survives_prunes(topic), "a prune would remove a chunk that this restore reads");
 
         let mut ends = BTreeMap::new();
         for (extent, saved) in replay.extents() {
@@ -158,6 +159,12 @@ impl Replay {
         Configs { values, suspended }
     }
 
+    fn survives_prunes(&self, topic: &Topic) -> bool {
+        let mut needs = Needs::default();
+        needs.add_topic(topic);
+        self.extents().all(|(extent, _)| needs.includes_extent(extent))
+    }
+
     fn needs(&self, chunk: &Chunk) -> bool {
         chunk.extents.iter().any(|extent| self.position(extent).is_some())
     }
@@ -185,6 +192,13 @@ impl Position {
         let Some(last) = wanted.last() else { return Ok(()) };
 
         let at = std::mem::replace(&mut self.log_end, last.end());
+        assert!(
+            at < self.log_end && self.log_end <= self.saved.batches_end,
+            "a restore of {:?} goes from offset {at} to {}",
+            self.saved,
+            self.log_end
+        );
+
         let batches =
             request.entry(extent.partition).or_insert(Batches { at, start: self.saved.start, records: Vec::new() });
         for batch in wanted {

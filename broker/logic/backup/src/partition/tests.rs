@@ -243,6 +243,32 @@ fn records_that_were_deleted_before_they_were_saved_are_reported() {
 }
 
 #[test]
+fn a_chain_with_impossible_offsets_in_its_manifest_is_replaced() {
+    for batches_end in [4, 6] {
+        let mut world = world(0, false);
+        world.partition.on_log_start(5, world.cleanup, 0, 1);
+        world.partition.chain.as_mut().unwrap().batches_end = batches_end;
+        assert!(matches!(world.partition.on_log_start(5, world.cleanup, 0, 2), Some(ChainEnd::Replaced(_))));
+        assert_eq!(world.partition.on_log_start(5, world.cleanup, 0, 3), None);
+    }
+}
+
+#[test]
+fn a_users_build_keeps_the_last_range_after_a_broken_invariant() {
+    milena_protocol::invariant::return_errors_on_this_thread();
+    let mut world = world(0, false);
+    world.partition.on_log_start(0, world.cleanup, 0, 1);
+    world.partition.on_end(0, 0);
+    world.partition.finish_point(world.cleanup);
+
+    // The records below this end have not been fetched.
+    world.partition.on_end(5, 0);
+    world.partition.finish_point(world.cleanup);
+    assert_eq!(world.partition.saved.map(|saved| saved.end), Some(0));
+    assert!(world.partition.stale.unwrap().contains("an invariant is broken"));
+}
+
+#[test]
 fn empty_responses_do_not_complete_a_topic_that_is_not_compacted() {
     let mut world = world(0, false);
     world.partition.on_log_start(0, world.cleanup, 0, 1);
