@@ -8,7 +8,7 @@ use std::sync::Arc;
 use milena_metadata::image::{ConfigMap, ConfigResource, ConfigResourceType};
 use milena_protocol::Timestamp;
 
-use super::At;
+use super::GroupMoment;
 use super::settings::{Bounded, GroupSettings};
 
 /// The kinds of groups whose coordinator assigns.
@@ -36,7 +36,7 @@ pub(super) struct GroupConfig {
 
 impl GroupConfig {
     /// The group's current configs.
-    pub(super) fn of(kind: GroupKind, group: &Arc<str>, at: At<'_>) -> Self {
+    pub(super) fn of(kind: GroupKind, group: &Arc<str>, at: GroupMoment<'_>) -> Self {
         let (timing, [session, heartbeat, assignment]) = match kind {
             GroupKind::Consumer => (
                 at.settings.consumer,
@@ -95,22 +95,22 @@ impl TaskConfig {
 }
 
 /// The current [`TaskConfig`] of a streams group.
-pub(super) fn task_config(group: &Arc<str>, at: At<'_>) -> TaskConfig {
+pub(super) fn task_config(group: &Arc<str>, at: GroupMoment<'_>) -> TaskConfig {
     TaskConfig::of(configs(group, at), at.settings)
 }
 
 /// The standby replicas of each stateful task of a streams group.
-pub(super) fn standby_replicas(group: &Arc<str>, at: At<'_>) -> i32 {
+pub(super) fn standby_replicas(group: &Arc<str>, at: GroupMoment<'_>) -> i32 {
     value(configs(group, at), "streams.num.standby.replicas", at.settings.group_streams_num_standby_replicas)
 }
 
 /// How long an empty streams group waits for more members.
-pub(super) fn initial_rebalance_delay_ms(group: &Arc<str>, at: At<'_>) -> i32 {
+pub(super) fn initial_rebalance_delay_ms(group: &Arc<str>, at: GroupMoment<'_>) -> i32 {
     let broker = Bounded { value: at.settings.group_streams_initial_rebalance_delay_ms, min: 0, max: i32::MAX };
     value(configs(group, at), "streams.initial.rebalance.delay.ms", broker)
 }
 
-fn configs<'a>(group: &Arc<str>, at: At<'a>) -> &'a ConfigMap {
+fn configs<'a>(group: &Arc<str>, at: GroupMoment<'a>) -> &'a ConfigMap {
     at.image.configs.get(&ConfigResource { resource_type: ConfigResourceType::Group, name: Arc::clone(group) })
 }
 

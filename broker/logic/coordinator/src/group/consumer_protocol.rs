@@ -88,7 +88,7 @@ mod tests {
     use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition;
 
     use super::*;
-    use crate::group::text::wire;
+    use crate::group::text::to_str_bytes;
 
     fn check(metadata: &[u8], expected: Option<&[&str]>) {
         let metadata = Bytes::copy_from_slice(metadata);
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn an_assignment_comes_in_the_version_of_the_subscription() {
-        let topic = TopicPartition::default().with_topic(TopicName(wire("a"))).with_partitions(vec![2, 5]);
+        let topic = TopicPartition::default().with_topic(TopicName(to_str_bytes("a"))).with_partitions(vec![2, 5]);
         let given = ConsumerProtocolAssignment::default().with_assigned_partitions(vec![topic]).with_user_data(None);
         for (requested, spoken) in [(0_i16, 0), (2, 2), (99, 3)] {
             let bytes = assignment_bytes(&given, &Bytes::copy_from_slice(&requested.to_be_bytes()));

@@ -9,7 +9,7 @@ use super::error::GroupError;
 use super::record::GroupRecord;
 use super::request::GroupReply;
 use super::timers::{GroupTimers, Timers};
-use super::{At, Group, GroupShard, GroupSoft};
+use super::{Group, GroupMoment, GroupShard, GroupSoft};
 use crate::shard::{Millis, Outcome, Ticket};
 
 /// A group whose coordinator assigns. A copy must cost only a few reference counts: every heartbeat makes one.
@@ -38,7 +38,7 @@ pub(super) trait Draftable: Clone + Default {
 /// A copy of a group. Each new record changes it at once, as a replay changes the group.
 #[derive(Debug)]
 pub(super) struct Draft<'a, G> {
-    pub(super) at: At<'a>,
+    pub(super) at: GroupMoment<'a>,
     pub(super) name: Arc<str>,
     pub(super) group: G,
     pub(super) config: GroupConfig,
@@ -50,24 +50,24 @@ pub(super) struct Draft<'a, G> {
 }
 
 impl<'a, G: Draftable> Draft<'a, G> {
-    pub(super) fn new(name: &Arc<str>, group: &G, at: At<'a>) -> Self {
+    pub(super) fn new(name: &Arc<str>, group: &G, at: GroupMoment<'a>) -> Self {
         let (name, group, config) = (Arc::clone(name), group.clone(), GroupConfig::of(G::KIND, name, at));
         Self { at, name, group, config, records: Vec::new(), replies: Vec::new(), has_soft_changes: false }
     }
 
     /// A new group that replaces a classic group. The offsets stay.
-    pub(super) fn replacing_classic(name: &Arc<str>, at: At<'a>) -> Self {
+    pub(super) fn replacing_classic(name: &Arc<str>, at: GroupMoment<'a>) -> Self {
         let records = vec![GroupRecord::GroupMetadata { group: Arc::clone(name), value: None }];
         Self { records, ..Self::new(name, &G::default(), at) }
     }
 
     /// The group of this name, which must exist.
-    pub(super) fn existing(shard: &GroupShard, name: &Arc<str>, at: At<'a>) -> Result<Self, GroupError> {
+    pub(super) fn existing(shard: &GroupShard, name: &Arc<str>, at: GroupMoment<'a>) -> Result<Self, GroupError> {
         Ok(Self::new(name, G::find(shard, name)?, at))
     }
 
     /// The group of this name, or a new one if the name is free.
-    pub(super) fn or_new(shard: &GroupShard, name: &Arc<str>, at: At<'a>) -> Result<Self, GroupError> {
+    pub(super) fn or_new(shard: &GroupShard, name: &Arc<str>, at: GroupMoment<'a>) -> Result<Self, GroupError> {
         match Self::existing(shard, name, at) {
             Err(GroupError::GroupNotFound(_)) => Ok(Self::new(name, &G::default(), at)),
             found => found,
@@ -75,7 +75,7 @@ impl<'a, G: Draftable> Draft<'a, G> {
     }
 
     /// The group of a member that neither joins nor leaves.
-    pub(super) fn of_member(shard: &GroupShard, name: &Arc<str>, at: At<'a>) -> Result<Self, GroupError> {
+    pub(super) fn of_member(shard: &GroupShard, name: &Arc<str>, at: GroupMoment<'a>) -> Result<Self, GroupError> {
         Self::existing(shard, name, at).map_err(|error| match error {
             GroupError::GroupNotFound(name) => GroupError::KindNotFound(G::KIND, name),
             error => error,

@@ -57,7 +57,7 @@ use request::{GroupReply, GroupRequest, Initialization};
 use settings::GroupSettings;
 use share::ShareGroup;
 use streams::StreamsGroup;
-use text::wire;
+use text::to_str_bytes;
 
 use crate::weight::{Weigh, WeighedMap, fits};
 
@@ -72,7 +72,7 @@ const OUT_OF_MEMORY: ResponseError = ResponseError::CoordinatorNotAvailable;
 const LOG: &str = "kafka.coordinator.group.GroupMetadataManager";
 
 /// The inputs of a decision about groups.
-pub type At<'a> = Moment<'a, GroupSettings>;
+pub type GroupMoment<'a> = Moment<'a, GroupSettings>;
 
 /// The groups of one partition of `__consumer_offsets`.
 #[derive(Debug)]
@@ -161,7 +161,7 @@ pub enum GroupSoft {
 
 impl GroupShard {
     /// DeleteGroups, for one group: it must be empty, and its offsets go with it.
-    fn delete_group(&self, at: At<'_>, name: &Arc<str>) -> Outcome<Self> {
+    fn delete_group(&self, at: GroupMoment<'_>, name: &Arc<str>) -> Outcome<Self> {
         let group = self.groups.get(name);
         let checked = match group {
             Some(group) => group.check_delete(),
@@ -203,17 +203,17 @@ impl GroupShard {
             .filter(|(_, group_type, state, _)| matches(states, filter_name(*state)) && matches(types, group_type))
             .map(|(name, group_type, state, protocol_type)| {
                 ListedGroup::default()
-                    .with_group_id(GroupId(wire(name)))
-                    .with_protocol_type(wire(protocol_type))
-                    .with_group_state(wire(state))
-                    .with_group_type(wire(group_type))
+                    .with_group_id(GroupId(to_str_bytes(name)))
+                    .with_protocol_type(to_str_bytes(protocol_type))
+                    .with_group_state(to_str_bytes(state))
+                    .with_group_type(to_str_bytes(group_type))
             });
         Outcome::reply(GroupReply::ListGroups(listed.collect()))
     }
 
     /// Fences a single member that has timed out. A consumer group is not downgraded here: a classic group is one
     /// record, which may never fit into a batch.
-    fn fence_one(&self, at: At<'_>, name: &Arc<str>, member: Arc<str>) -> Outcome<Self> {
+    fn fence_one(&self, at: GroupMoment<'_>, name: &Arc<str>, member: Arc<str>) -> Outcome<Self> {
         let members = &[member];
         match self.groups.get(name) {
             Some(Group::Consumer(group)) => consumer::remove_members(Draft::new(name, &**group, at), members, None),
@@ -227,7 +227,7 @@ impl GroupShard {
     /// An outcome that does not grow the group always passes.
     fn enforce_memory_limit(
         &self,
-        at: At<'_>,
+        at: GroupMoment<'_>,
         outcome: Outcome<Self>,
         refusal: impl FnOnce() -> GroupReply,
     ) -> Outcome<Self> {
@@ -286,7 +286,7 @@ impl Shard for GroupShard {
         }
     }
 
-    fn decide(&self, at: At<'_>, ticket: Ticket, request: GroupRequest) -> Outcome<Self> {
+    fn decide(&self, at: GroupMoment<'_>, ticket: Ticket, request: GroupRequest) -> Outcome<Self> {
         match request {
             GroupRequest::JoinGroup { client, request } => {
                 let outcome = match self.groups.get(&*request.group_id.0) {
@@ -431,7 +431,7 @@ impl Shard for GroupShard {
         self.keep_as_empty_groups(without_offsets);
     }
 
-    fn on_image(&self, at: At<'_>, delta: &MetadataDelta) -> Outcome<Self> {
+    fn on_image(&self, at: GroupMoment<'_>, delta: &MetadataDelta) -> Outcome<Self> {
         let mut outcome = offsets::on_image(self, delta);
         let of_share_groups = share::on_image(self, at, delta);
         outcome.records.extend(of_share_groups.records);
@@ -440,7 +440,7 @@ impl Shard for GroupShard {
         Outcome { is_divisible: true, ..outcome }
     }
 
-    fn loaded(&self, at: At<'_>) -> Outcome<Self> {
+    fn loaded(&self, at: GroupMoment<'_>) -> Outcome<Self> {
         let mut outcome = Outcome { is_divisible: true, ..Outcome::default() };
         for (name, group) in self.groups.iter() {
             match group {
@@ -464,7 +464,7 @@ impl Shard for GroupShard {
     }
 
     /// Each call handles one group, or a limited number of expired offsets.
-    fn expire(&self, at: At<'_>) -> Outcome<Self> {
+    fn expire(&self, at: GroupMoment<'_>) -> Outcome<Self> {
         let Some((_, name)) = self.deadlines.first().filter(|(deadline, _)| *deadline <= at.now) else {
             return offsets::expire(self, at);
         };
@@ -481,7 +481,7 @@ impl Shard for GroupShard {
         })
     }
 
-    fn postpone(&self, at: At<'_>) -> Outcome<Self> {
+    fn postpone(&self, at: GroupMoment<'_>) -> Outcome<Self> {
         let soft = match self.deadlines.first().filter(|(deadline, _)| *deadline <= at.now) {
             Some((_, name)) => GroupSoft::Schedule(Arc::clone(name), Some(at.now + POSTPONED_MS)),
             None => GroupSoft::Offsets(offsets::loaded(at)),

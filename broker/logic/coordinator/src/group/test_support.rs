@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::readers::{Readers, subscriptions};
 use super::request::{GroupReply, GroupRequest};
 use super::settings::Timing;
-use super::text::wire;
+use super::text::to_str_bytes;
 use super::{Group, GroupShard};
 use crate::record::golden::written;
 use crate::shard::{Shard as _, Ticket};
@@ -93,24 +93,24 @@ impl Member {
     }
 
     fn group_id(&self) -> GroupId {
-        GroupId(wire(&self.group))
+        GroupId(to_str_bytes(&self.group))
     }
 
     fn wire_instance_id(&self) -> Option<kafka_protocol::protocol::StrBytes> {
-        self.instance_id.as_deref().map(wire)
+        self.instance_id.as_deref().map(to_str_bytes)
     }
 
     pub(crate) fn join(&self) -> GroupRequest {
         let protocol = |(name, metadata): &(String, Bytes)| {
-            JoinGroupRequestProtocol::default().with_name(wire(name)).with_metadata(metadata.clone())
+            JoinGroupRequestProtocol::default().with_name(to_str_bytes(name)).with_metadata(metadata.clone())
         };
         let request = JoinGroupRequest::default()
             .with_group_id(self.group_id())
-            .with_member_id(wire(&self.id))
+            .with_member_id(to_str_bytes(&self.id))
             .with_group_instance_id(self.wire_instance_id())
             .with_session_timeout_ms(self.session_timeout_ms)
             .with_rebalance_timeout_ms(self.rebalance_timeout_ms)
-            .with_protocol_type(wire(&self.protocol_type))
+            .with_protocol_type(to_str_bytes(&self.protocol_type))
             .with_protocols(self.protocols.iter().map(protocol).collect());
         GroupRequest::JoinGroup { client: client("client", self.version), request }
     }
@@ -119,15 +119,15 @@ impl Member {
     pub(crate) fn sync(&self, assignment: &[(&str, &[u8])]) -> GroupRequest {
         let part = |(member_id, part): &(&str, &[u8])| {
             SyncGroupRequestAssignment::default()
-                .with_member_id(wire(member_id))
+                .with_member_id(to_str_bytes(member_id))
                 .with_assignment(Bytes::copy_from_slice(part))
         };
         let request = SyncGroupRequest::default()
             .with_group_id(self.group_id())
-            .with_member_id(wire(&self.id))
+            .with_member_id(to_str_bytes(&self.id))
             .with_group_instance_id(self.wire_instance_id())
             .with_generation_id(self.generation)
-            .with_protocol_name(self.chosen_protocol.as_deref().map(wire))
+            .with_protocol_name(self.chosen_protocol.as_deref().map(to_str_bytes))
             .with_assignments(assignment.iter().map(part).collect());
         GroupRequest::SyncGroup { client: client("client", 4), request }
     }
@@ -135,15 +135,16 @@ impl Member {
     pub(crate) fn heartbeat(&self) -> GroupRequest {
         let request = HeartbeatRequest::default()
             .with_group_id(self.group_id())
-            .with_member_id(wire(&self.id))
+            .with_member_id(to_str_bytes(&self.id))
             .with_group_instance_id(self.wire_instance_id())
             .with_generation_id(self.generation);
         GroupRequest::Heartbeat { client: client("client", 4), request }
     }
 
     pub(crate) fn leave(&self) -> GroupRequest {
-        let member =
-            MemberIdentity::default().with_member_id(wire(&self.id)).with_group_instance_id(self.wire_instance_id());
+        let member = MemberIdentity::default()
+            .with_member_id(to_str_bytes(&self.id))
+            .with_group_instance_id(self.wire_instance_id());
         let request = LeaveGroupRequest::default().with_group_id(self.group_id()).with_members(vec![member]);
         GroupRequest::LeaveGroup { client: client("client", 5), request }
     }

@@ -8,7 +8,7 @@ use rand::{RngCore, SeedableRng};
 use uuid::Uuid;
 
 /// Copies a string for a reply.
-pub(super) fn wire(text: &str) -> StrBytes {
+pub(super) fn to_str_bytes(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 

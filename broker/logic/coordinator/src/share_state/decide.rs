@@ -8,8 +8,8 @@ use std::cmp::Ordering;
 use super::batches::{ARCHIVED, AVAILABLE, combine};
 use super::record::{ShareSnapshotValue, ShareStateRecord, ShareUpdateValue};
 use super::{
-    At, EpochStarts, SharePartitionKey, ShareStateShard, State, StateError, StateReply, StateRequest, StateSummary,
-    StateWrite, updated, weight,
+    EpochStarts, SharePartitionKey, ShareStateMoment, ShareStateShard, State, StateError, StateReply, StateRequest,
+    StateSummary, StateWrite, updated, weight,
 };
 use crate::weight::fits;
 use kafka_protocol::ResponseError;
@@ -22,7 +22,7 @@ pub(super) const BATCHES_MAX: usize = 40_000;
 impl ShareStateShard {
     pub(super) fn decide_request(
         &self,
-        at: At<'_>,
+        at: ShareStateMoment<'_>,
         key: SharePartitionKey,
         request: StateRequest,
     ) -> Result<(StateReply, Option<ShareStateRecord>), StateError> {
@@ -65,7 +65,7 @@ impl ShareStateShard {
 }
 
 fn initialize(
-    at: At<'_>,
+    at: ShareStateMoment<'_>,
     key: SharePartitionKey,
     state: Option<&State>,
     state_epoch: i32,
@@ -100,7 +100,7 @@ fn initialize(
 }
 
 fn read(
-    at: At<'_>,
+    at: ShareStateMoment<'_>,
     key: SharePartitionKey,
     state: &State,
     leader_epoch: i32,
@@ -128,7 +128,7 @@ fn read(
 }
 
 fn write(
-    at: At<'_>,
+    at: ShareStateMoment<'_>,
     key: SharePartitionKey,
     state: &State,
     request: &StateWrite,
@@ -162,13 +162,13 @@ fn write(
 }
 
 /// An epoch that is too low would make a later read repeat accepted records, so a doubtful one is not stored.
-fn log_epoch(at: At<'_>, leader_epoch: i32) -> i32 {
+fn log_epoch(at: ShareStateMoment<'_>, leader_epoch: i32) -> i32 {
     if at.image.features.share_writes_have_current_epoch() { leader_epoch } else { -1 }
 }
 
 /// The update as a record, or a snapshot with it if one is due.
 fn change(
-    at: At<'_>,
+    at: ShareStateMoment<'_>,
     key: SharePartitionKey,
     state: &State,
     update: ShareUpdateValue,
@@ -181,7 +181,7 @@ fn change(
     Ok(if is_snapshot_due { next_snapshot(at, key, value) } else { ShareStateRecord::Update(key, update) })
 }
 
-fn next_snapshot(at: At<'_>, key: SharePartitionKey, mut value: ShareSnapshotValue) -> ShareStateRecord {
+fn next_snapshot(at: ShareStateMoment<'_>, key: SharePartitionKey, mut value: ShareSnapshotValue) -> ShareStateRecord {
     value.snapshot_epoch = value.snapshot_epoch.wrapping_add(1);
     (value.create_timestamp, value.write_timestamp) = (at.wall, at.wall);
     ShareStateRecord::Snapshot(key, value)
@@ -222,7 +222,7 @@ fn check_batch(batch: &StateBatch) -> Result<(), StateError> {
     Err(StateError::invalid(problem))
 }
 
-fn check_topic(at: At<'_>, key: &SharePartitionKey) -> Result<(), StateError> {
+fn check_topic(at: ShareStateMoment<'_>, key: &SharePartitionKey) -> Result<(), StateError> {
     let partition = at.image.topics.partition_by_id(key.topic_id, key.partition);
     partition.map(drop).ok_or_else(|| ResponseError::UnknownTopicOrPartition.into())
 }
@@ -237,7 +237,7 @@ fn check_count(batches: usize) -> Result<(), StateError> {
 }
 
 fn check_memory(
-    at: At<'_>,
+    at: ShareStateMoment<'_>,
     key: &SharePartitionKey,
     before: Option<&State>,
     after: &ShareSnapshotValue,

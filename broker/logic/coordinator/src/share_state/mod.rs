@@ -39,7 +39,7 @@ const SNAPSHOTS_AT_ONCE: usize = 50;
 /// Memory of a state without its group's id and its batches.
 const STATE_BYTES: usize = 400;
 
-type At<'a> = Moment<'a, ShareStateSettings>;
+type ShareStateMoment<'a> = Moment<'a, ShareStateSettings>;
 
 /// The keys `share.coordinator.*` that decisions read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,7 +119,7 @@ impl ShareStateShard {
         Outcome { records: records.collect(), is_divisible: true, ..Outcome::default() }
     }
 
-    fn next_sweep(&self, at: At<'_>) -> Outcome<Self> {
+    fn next_sweep(&self, at: ShareStateMoment<'_>) -> Outcome<Self> {
         let due = at.now + Millis::from(at.settings.cold_snapshot_interval_ms);
         Outcome { soft: vec![ShareStateSoft::Sweep(Sweep { due, below: self.changes_end })], ..Outcome::default() }
     }
@@ -138,7 +138,7 @@ impl Shard for ShareStateShard {
         Self::default()
     }
 
-    fn decide(&self, at: At<'_>, _: Ticket, (key, request, sent_after): Self::Request) -> Outcome<Self> {
+    fn decide(&self, at: ShareStateMoment<'_>, _: Ticket, (key, request, sent_after): Self::Request) -> Outcome<Self> {
         let is_reset = matches!(request, StateRequest::Initialize { .. } | StateRequest::Delete);
         let is_change = is_reset || matches!(request, StateRequest::Write(_));
         if is_change && sent_after.is_some_and(|sent_after| sent_after <= self.resets.latest(&key)) {
@@ -212,12 +212,12 @@ impl Shard for ShareStateShard {
     /// This topic has no transactional records.
     fn complete_transaction(&mut self, _: ProducerIdAndEpoch, _: TransactionResult) {}
 
-    fn on_image(&self, _: At<'_>, delta: &MetadataDelta) -> Outcome<Self> {
+    fn on_image(&self, _: ShareStateMoment<'_>, delta: &MetadataDelta) -> Outcome<Self> {
         let deleted = &delta.topics.deleted;
         if deleted.is_empty() { Outcome::default() } else { self.tombstones(|key| deleted.contains_key(&key.topic_id)) }
     }
 
-    fn loaded(&self, at: At<'_>) -> Outcome<Self> {
+    fn loaded(&self, at: ShareStateMoment<'_>) -> Outcome<Self> {
         let mut outcome = self.next_sweep(at);
         outcome.soft.push(ShareStateSoft::Loaded(at.now));
         outcome
@@ -227,7 +227,7 @@ impl Shard for ShareStateShard {
         self.sweep.map(|sweep| sweep.due)
     }
 
-    fn expire(&self, at: At<'_>) -> Outcome<Self> {
+    fn expire(&self, at: ShareStateMoment<'_>) -> Outcome<Self> {
         let Some(sweep) = self.sweep.filter(|sweep| sweep.due <= at.now) else { return Outcome::default() };
         let again = |(_, key): (_, &SharePartitionKey)| {
             let value = &self.states[key].value;
@@ -245,7 +245,7 @@ impl Shard for ShareStateShard {
         Outcome { soft: self.next_sweep(at).soft, ..gone }
     }
 
-    fn postpone(&self, at: At<'_>) -> Outcome<Self> {
+    fn postpone(&self, at: ShareStateMoment<'_>) -> Outcome<Self> {
         self.next_sweep(at)
     }
 }

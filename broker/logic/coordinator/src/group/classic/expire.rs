@@ -5,13 +5,13 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use super::member::ClassicMember;
-use super::{At, ClassicGroup, PendingMember, State};
+use super::{ClassicGroup, GroupMoment, PendingMember, State};
 use crate::group::{GroupShard, GroupSoft, LOG};
 use crate::shard::{Millis, Outcome};
 
 /// Handles all expired timeouts of one group. Usually there are none, because heartbeats have extended the sessions
 /// since the deadline was set.
-pub(in crate::group) fn expire(name: &Arc<str>, group: &Arc<ClassicGroup>, at: At<'_>) -> Outcome<GroupShard> {
+pub(in crate::group) fn expire(name: &Arc<str>, group: &Arc<ClassicGroup>, at: GroupMoment<'_>) -> Outcome<GroupShard> {
     let mut outcome = Outcome::default();
     let deadline = group.next_deadline();
     if deadline.is_none_or(|deadline| deadline > at.now) {
@@ -36,7 +36,7 @@ pub(in crate::group) fn expire(name: &Arc<str>, group: &Arc<ClassicGroup>, at: A
 }
 
 impl ClassicGroup {
-    fn expire_pending_members(&mut self, at: At<'_>, outcome: &mut Outcome<GroupShard>) {
+    fn expire_pending_members(&mut self, at: GroupMoment<'_>, outcome: &mut Outcome<GroupShard>) {
         let is_expired = |(_, pending): &(&Arc<str>, &PendingMember)| pending.until <= at.now;
         let expired: Vec<_> = self.pending_members.iter().filter(is_expired).map(|(id, _)| Arc::clone(id)).collect();
         for member_id in &expired {
@@ -48,7 +48,7 @@ impl ClassicGroup {
         }
     }
 
-    fn expire_members(&mut self, at: At<'_>, outcome: &mut Outcome<GroupShard>) {
+    fn expire_members(&mut self, at: GroupMoment<'_>, outcome: &mut Outcome<GroupShard>) {
         let is_expired = |member: &&Arc<ClassicMember>| member.is_expired(at.now);
         let expired: Vec<_> = self.members().filter(is_expired).map(|member| Arc::clone(&member.member_id)).collect();
         for member_id in &expired {

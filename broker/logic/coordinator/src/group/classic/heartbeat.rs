@@ -9,13 +9,13 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::HeartbeatRequest;
 
 use super::reply::heartbeat_reply;
-use super::{At, ClassicGroup, State, session_end};
+use super::{ClassicGroup, GroupMoment, State, session_end};
 use crate::group::{Group, GroupShard, GroupSoft};
 use crate::shard::{Client, Outcome};
 
 pub(in crate::group) fn heartbeat(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     _client: &Client,
     request: &HeartbeatRequest,
 ) -> Outcome<GroupShard> {

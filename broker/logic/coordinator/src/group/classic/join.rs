@@ -16,7 +16,7 @@ use milena_protocol::wire::STRING_BYTES_MAX;
 
 use super::member::{ClassicMember, Parked};
 use super::reply::join_error;
-use super::{At, ClassicGroup, PendingMember, State, extract_reply, session_end};
+use super::{ClassicGroup, GroupMoment, PendingMember, State, extract_reply, session_end};
 use crate::group::consumer_protocol::{assignment, is_built_in};
 use crate::group::membership::group_tombstones;
 use crate::group::text::{random_uuid, to_arc};
@@ -38,7 +38,7 @@ const PENDING_MEMBERS_CHECK_MS: Millis = 1_000;
 /// A JoinGroup request with its client and its ticket.
 #[derive(Clone, Copy)]
 struct Join<'a> {
-    at: At<'a>,
+    at: GroupMoment<'a>,
     ticket: Ticket,
     client: &'a Client,
     request: &'a JoinGroupRequest,
@@ -47,7 +47,7 @@ struct Join<'a> {
 /// Handles JoinGroup for a classic group or a new group. An empty consumer or streams group becomes a classic group.
 pub(in crate::group) fn join(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     ticket: Ticket,
     client: &Client,
     request: &JoinGroupRequest,
@@ -96,7 +96,7 @@ pub(in crate::group) fn join(
 }
 
 /// The checks that do not need the group.
-pub(in crate::group) fn check_request(at: At<'_>, request: &JoinGroupRequest) -> Result<(), ResponseError> {
+pub(in crate::group) fn check_request(at: GroupMoment<'_>, request: &JoinGroupRequest) -> Result<(), ResponseError> {
     let session_timeouts = at.settings.group_min_session_timeout_ms..=at.settings.group_max_session_timeout_ms;
     if !session_timeouts.contains(&request.session_timeout_ms) {
         return Err(ResponseError::InvalidSessionTimeout);

@@ -11,7 +11,7 @@ use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
-use super::{At, ClassicGroup, State};
+use super::{ClassicGroup, GroupMoment, State};
 use crate::group::request::GroupReply;
 use crate::group::{Group, GroupShard};
 use crate::shard::{Client, Outcome};
@@ -21,7 +21,7 @@ const SEVERAL_MEMBERS: i16 = 3;
 
 pub(in crate::group) fn leave(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     client: &Client,
     request: &LeaveGroupRequest,
 ) -> Outcome<GroupShard> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use milena_protocol::types::NO_TIMESTAMP;
 
 use super::member::{ClassicMember, Parked, Protocol};
-use super::{At, ClassicGroup, State, session_end};
+use super::{ClassicGroup, GroupMoment, State, session_end};
 use crate::group::record::{GroupMetadataValue, GroupRecord, MemberMetadata};
 use crate::group::{Group, GroupShard, GroupSoft};
 use crate::shard::{Millis, Outcome};
@@ -26,7 +26,7 @@ pub(in crate::group) fn apply(shard: &mut GroupShard, group_id: Arc<str>, value:
 pub(in crate::group) fn loaded(
     _name: &Arc<str>,
     group: &Arc<ClassicGroup>,
-    at: At<'_>,
+    at: GroupMoment<'_>,
 ) -> (Vec<GroupRecord>, Vec<GroupSoft>) {
     if group.members.is_empty() {
         return Default::default();

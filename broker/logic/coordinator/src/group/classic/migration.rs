@@ -6,7 +6,7 @@ use kafka_protocol::ResponseError;
 
 use super::member::{ClassicMember, Parked, Protocol};
 use super::reply::{join_error, sync_error};
-use super::{At, ClassicGroup, State, session_end};
+use super::{ClassicGroup, GroupMoment, State, session_end};
 use crate::group::consumer_protocol::CONSUMER;
 use crate::group::record::{ClassicMemberMetadata, ConsumerGroupMemberMetadataValue};
 use crate::group::request::GroupReply;
@@ -50,7 +50,7 @@ impl ClassicGroup {
         group_id: Arc<str>,
         generation: i32,
         members: impl IntoIterator<Item = ClassicMember>,
-        at: At<'_>,
+        at: GroupMoment<'_>,
     ) -> Self {
         let mut group = Self::new(group_id, at.wall);
         group.generation = generation;

@@ -41,7 +41,7 @@ use kafka_protocol::ResponseError;
 use milena_protocol::Timestamp;
 
 use super::record::{GroupMetadataValue, MemberMetadata};
-use super::{At, Group, GroupShard, GroupSoft};
+use super::{Group, GroupMoment, GroupShard, GroupSoft};
 use crate::shard::{Millis, Outcome, Ticket};
 use crate::small_map::SmallMap;
 use crate::weight::{Weigh, WeighedSmallMap};
@@ -250,6 +250,6 @@ fn extract_reply(mut outcome: Outcome<GroupShard>, ticket: Ticket) -> Outcome<Gr
 }
 
 /// The end of a session that begins now.
-fn session_end(at: At<'_>, session_timeout_ms: i32) -> Millis {
+fn session_end(at: GroupMoment<'_>, session_timeout_ms: i32) -> Millis {
     at.now + Millis::from(session_timeout_ms)
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use super::member::{ClassicMember, Parked};
-use super::{At, ClassicGroup, InitialDelay, State, session_end};
+use super::{ClassicGroup, GroupMoment, InitialDelay, State, session_end};
 use crate::group::{GroupShard, LOG};
 use crate::shard::{Millis, Outcome};
 use crate::small_map::SmallMap;
@@ -16,7 +16,7 @@ const POSTPONED_MS_MIN: Millis = 100;
 impl ClassicGroup {
     /// Call it after a change that affects the assignment. Begins a rebalance, or completes the join phase if all
     /// members have joined and there is no initial delay.
-    pub(super) fn rebalance(&mut self, at: At<'_>, outcome: &mut Outcome<GroupShard>) {
+    pub(super) fn rebalance(&mut self, at: GroupMoment<'_>, outcome: &mut Outcome<GroupShard>) {
         match self.state {
             State::PreparingRebalance { initial, .. } => {
                 if initial.is_none() && self.have_all_joined() {
@@ -29,7 +29,7 @@ impl ClassicGroup {
     }
 
     /// Enters PreparingRebalance. Parked SyncGroup requests get REBALANCE_IN_PROGRESS at once.
-    pub(in crate::group) fn prepare_rebalance(&mut self, at: At<'_>, outcome: &mut Outcome<GroupShard>) {
+    pub(in crate::group) fn prepare_rebalance(&mut self, at: GroupMoment<'_>, outcome: &mut Outcome<GroupShard>) {
         if self.state == State::CompletingRebalance {
             self.refuse_syncs(at, ResponseError::RebalanceInProgress, outcome);
         }
@@ -46,7 +46,12 @@ impl ClassicGroup {
     }
 
     /// Fails the parked SyncGroup requests with `error`. The members keep their assignments, which they may still read.
-    pub(super) fn refuse_syncs(&mut self, at: At<'_>, error: ResponseError, outcome: &mut Outcome<GroupShard>) {
+    pub(super) fn refuse_syncs(
+        &mut self,
+        at: GroupMoment<'_>,
+        error: ResponseError,
+        outcome: &mut Outcome<GroupShard>,
+    ) {
         self.update_members(|group, member| {
             if matches!(member.parked, Parked::Sync(_)) {
                 group.refuse_parked(member, "", error, outcome);
@@ -56,7 +61,7 @@ impl ClassicGroup {
         });
     }
 
-    fn prepare_initial_rebalance(&mut self, at: At<'_>) {
+    fn prepare_initial_rebalance(&mut self, at: GroupMoment<'_>) {
         let delay_ms = Millis::from(at.settings.group_initial_rebalance_delay_ms);
         let remaining_ms = (Millis::from(self.rebalance_timeout_ms()) - delay_ms).max(0);
         let initial = Some(InitialDelay { delay_ms, remaining_ms, is_member_added: false });
@@ -66,7 +71,7 @@ impl ClassicGroup {
 
     /// Handles the timeout of the join phase. The first rebalance is extended while new members arrive. Otherwise the
     /// rebalance continues without the missing members.
-    pub(super) fn end_join(&mut self, at: At<'_>, outcome: &mut Outcome<GroupShard>) {
+    pub(super) fn end_join(&mut self, at: GroupMoment<'_>, outcome: &mut Outcome<GroupShard>) {
         match self.state {
             State::PreparingRebalance { initial: Some(delay), .. }
                 if delay.is_member_added && delay.remaining_ms > 0 =>
@@ -81,7 +86,7 @@ impl ClassicGroup {
     }
 
     /// Begins the next generation with the members that have joined. Static members stay until their sessions expire.
-    pub(super) fn complete_join(&mut self, at: At<'_>, outcome: &mut Outcome<GroupShard>) {
+    pub(super) fn complete_join(&mut self, at: GroupMoment<'_>, outcome: &mut Outcome<GroupShard>) {
         let is_missing = |member: &&Arc<ClassicMember>| !member.is_awaiting_join() && member.instance_id.is_none();
         let missing: Vec<_> = self.members().filter(is_missing).map(|member| Arc::clone(&member.member_id)).collect();
         for member_id in missing {
@@ -103,7 +108,7 @@ impl ClassicGroup {
     }
 
     /// Responds to the parked JoinGroup requests with the new generation, and starts the sync timeout.
-    fn begin_generation(&mut self, at: At<'_>, outcome: &mut Outcome<GroupShard>) {
+    fn begin_generation(&mut self, at: GroupMoment<'_>, outcome: &mut Outcome<GroupShard>) {
         self.write_static_ids(outcome);
         self.generation = self.generation.wrapping_add(1);
         self.protocol_name = self.select_protocol();
@@ -141,7 +146,7 @@ impl ClassicGroup {
     }
 
     /// Changes the state, and notes when.
-    pub(super) fn enter(&mut self, at: At<'_>, state: State) {
+    pub(super) fn enter(&mut self, at: GroupMoment<'_>, state: State) {
         self.state = state;
         self.state_timestamp = Some(at.wall);
     }

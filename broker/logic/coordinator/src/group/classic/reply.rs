@@ -11,7 +11,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::ClassicGroup;
 use super::member::ClassicMember;
 use crate::group::request::GroupReply;
-use crate::group::text::wire;
+use crate::group::text::to_str_bytes;
 
 /// From this version on, a JoinGroup response can tell the leader to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT: i16 = 9;
@@ -20,7 +20,7 @@ const NULLABLE_PROTOCOL_NAME: i16 = 7;
 
 pub(in crate::group) fn join_error(version: i16, member_id: &str, error: ResponseError) -> GroupReply {
     let no_name = (version < NULLABLE_PROTOCOL_NAME).then(StrBytes::default);
-    let response = JoinGroupResponse::default().with_error_code(error.code()).with_member_id(wire(member_id));
+    let response = JoinGroupResponse::default().with_error_code(error.code()).with_member_id(to_str_bytes(member_id));
     GroupReply::JoinGroup(response.with_protocol_name(no_name))
 }
 
@@ -44,7 +44,7 @@ impl ClassicGroup {
     pub(super) fn joined_unchanged(&self, version: i16, member_id: &str, old_leader: Option<&str>) -> GroupReply {
         let response = self.join_response(member_id);
         if version < SKIP_ASSIGNMENT {
-            return GroupReply::JoinGroup(response.with_leader(wire(old_leader.unwrap_or_default())));
+            return GroupReply::JoinGroup(response.with_leader(to_str_bytes(old_leader.unwrap_or_default())));
         }
         let is_leader = self.is_leader(member_id);
         let members = if is_leader { self.member_list() } else { Vec::new() };
@@ -55,8 +55,8 @@ impl ClassicGroup {
     pub(super) fn synced(&self, assignment: Bytes) -> GroupReply {
         GroupReply::SyncGroup(
             SyncGroupResponse::default()
-                .with_protocol_type(self.protocol_type.as_deref().map(wire))
-                .with_protocol_name(self.protocol_name.as_deref().map(wire))
+                .with_protocol_type(self.protocol_type.as_deref().map(to_str_bytes))
+                .with_protocol_name(self.protocol_name.as_deref().map(to_str_bytes))
                 .with_assignment(assignment),
         )
     }
@@ -64,17 +64,17 @@ impl ClassicGroup {
     fn join_response(&self, member_id: &str) -> JoinGroupResponse {
         JoinGroupResponse::default()
             .with_generation_id(self.generation)
-            .with_protocol_type(self.protocol_type.as_deref().map(wire))
-            .with_protocol_name(self.protocol_name.as_deref().map(wire))
-            .with_leader(wire(self.leader.as_deref().unwrap_or_default()))
-            .with_member_id(wire(member_id))
+            .with_protocol_type(self.protocol_type.as_deref().map(to_str_bytes))
+            .with_protocol_name(self.protocol_name.as_deref().map(to_str_bytes))
+            .with_leader(to_str_bytes(self.leader.as_deref().unwrap_or_default()))
+            .with_member_id(to_str_bytes(member_id))
     }
 
     fn member_list(&self) -> Vec<JoinGroupResponseMember> {
         let describe = |member: &Arc<ClassicMember>| {
             JoinGroupResponseMember::default()
-                .with_member_id(wire(&member.member_id))
-                .with_group_instance_id(member.instance_id.as_deref().map(wire))
+                .with_member_id(to_str_bytes(&member.member_id))
+                .with_group_instance_id(member.instance_id.as_deref().map(to_str_bytes))
                 .with_metadata(member.metadata(self.protocol_name.as_deref()))
         };
         self.members().map(describe).collect()

@@ -13,7 +13,7 @@ use kafka_protocol::messages::SyncGroupRequest;
 
 use super::member::Parked;
 use super::reply::sync_error;
-use super::{At, ClassicGroup, State, extract_reply, session_end};
+use super::{ClassicGroup, GroupMoment, State, extract_reply, session_end};
 use crate::group::request::GroupRequest;
 use crate::group::{Group, GroupShard};
 use crate::shard::{Client, Outcome, Ticket};
@@ -25,7 +25,7 @@ const ASSIGNMENT_REFUSED: ResponseError = ResponseError::UnknownServerError;
 
 pub(in crate::group) fn sync(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     ticket: Ticket,
     client: &Client,
     request: &SyncGroupRequest,
@@ -72,7 +72,11 @@ pub(in crate::group) fn sync(
 
 /// The leader's assignment makes the group's record too large. Fails all parked SyncGroup requests, and begins a new
 /// rebalance.
-pub(in crate::group) fn refuse_assignment(shard: &GroupShard, at: At<'_>, group_id: &str) -> Outcome<GroupShard> {
+pub(in crate::group) fn refuse_assignment(
+    shard: &GroupShard,
+    at: GroupMoment<'_>,
+    group_id: &str,
+) -> Outcome<GroupShard> {
     let mut outcome = Outcome::reply(sync_error(ASSIGNMENT_REFUSED));
     if let Some(Group::Classic(group)) = shard.groups.get(group_id) {
         let mut group = ClassicGroup::clone(group);
@@ -129,7 +133,7 @@ impl ClassicGroup {
 
     /// Stores the leader's assignment, and responds to the parked requests. A member that the leader omitted gets an
     /// empty assignment.
-    fn assign(&mut self, at: At<'_>, request: &SyncGroupRequest, outcome: &mut Outcome<GroupShard>) {
+    fn assign(&mut self, at: GroupMoment<'_>, request: &SyncGroupRequest, outcome: &mut Outcome<GroupShard>) {
         let parts = request.assignments.iter().map(|part| (part.member_id.as_str(), &part.assignment));
         let assignment: BTreeMap<&str, &Bytes> = parts.collect();
         self.update_members(|group, member| {

@@ -9,7 +9,7 @@ use kafka_protocol::protocol::Encodable;
 use super::super::request::{GroupReply, GroupRequest};
 use super::super::settings::GroupSettings;
 use super::super::test_support::{Groups, Member};
-use super::super::text::wire;
+use super::super::text::to_str_bytes;
 use crate::shard::Shard;
 use crate::test_support::client;
 
@@ -422,7 +422,9 @@ fn every_answer_can_be_written_in_the_version_that_asked() {
         check(groups.take_join(refused));
 
         let leaves = |version| {
-            let request = LeaveGroupRequest::default().with_group_id(GroupId(wire("group"))).with_member_id(wire("x"));
+            let request = LeaveGroupRequest::default()
+                .with_group_id(GroupId(to_str_bytes("group")))
+                .with_member_id(to_str_bytes("x"));
             GroupRequest::LeaveGroup { client: client("client", version), request }
         };
         if version < 3 {
@@ -439,7 +441,8 @@ fn a_sync_that_names_no_protocol_or_another_one_is_refused() {
     let member = stable(&mut groups, 1).remove(0);
     let mut check = |version, protocol: Option<&str>, expected: i16| {
         let GroupRequest::SyncGroup { request, .. } = member.sync(&[]) else { panic!() };
-        let request = request.with_protocol_type(Some(wire("consumer"))).with_protocol_name(protocol.map(wire));
+        let request =
+            request.with_protocol_type(Some(to_str_bytes("consumer"))).with_protocol_name(protocol.map(to_str_bytes));
         let ticket = groups.submit(GroupRequest::SyncGroup { client: client("client", version), request });
         assert_eq!(groups.take_sync(ticket).unwrap().error_code, expected, "{version} {protocol:?}");
     };

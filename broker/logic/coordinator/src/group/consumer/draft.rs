@@ -88,18 +88,18 @@ impl Draft<'_> {
                 change.is_resolved = self.group.resolved_regexes().contains_key(regex);
             }
         }
-        if self.group.soft.resolution.is_none() {
-            let (subscribed, version) = (self.group.subscribed_regexes(), self.group.soft.newest_topics_version);
+        if self.group.soft_state.resolution.is_none() {
+            let (subscribed, version) = (self.group.subscribed_regexes(), self.group.soft_state.newest_topics_version);
             let resolution = Resolution::begin(subscribed, &resolved, is_new_pattern, version, client, self.at);
             self.has_soft_changes |= resolution.is_some();
-            self.group.soft.resolution = resolution.map(Arc::new);
+            self.group.soft_state.resolution = resolution.map(Arc::new);
         }
         Ok(change)
     }
 
     /// Takes one step in resolving the group's patterns. The last step writes what they match, and raises the epoch if that is new.
     pub(super) fn resolve_regexes(&mut self) {
-        let Some(resolution) = self.group.soft.resolution.as_mut().map(Arc::make_mut) else { return };
+        let Some(resolution) = self.group.soft_state.resolution.as_mut().map(Arc::make_mut) else { return };
         resolution.step(self.at.image);
         let Some(resolved) = resolution.result() else { return };
 
@@ -113,8 +113,8 @@ impl Draft<'_> {
                 self.push(GroupRecord::ConsumerGroupRegularExpression { group, regex, value: Some(value) });
             }
         }
-        self.group.soft.resolution = None;
-        self.group.soft.wants_refresh = true;
+        self.group.soft_state.resolution = None;
+        self.group.soft_state.wants_refresh = true;
         self.refresh_metadata(has_changed);
     }
 
@@ -126,7 +126,7 @@ impl Draft<'_> {
 
     /// Raises the group epoch if `needs_assignment` is set, or if the metadata of the subscribed topics has changed.
     pub(super) fn refresh_metadata(&mut self, needs_assignment: bool) {
-        let soft = &mut self.group.soft;
+        let soft = &mut self.group.soft_state;
         let wanted_refresh = std::mem::take(&mut soft.wants_refresh);
         let had_other_topics = std::mem::take(&mut soft.has_other_topics);
         self.has_soft_changes |= wanted_refresh;

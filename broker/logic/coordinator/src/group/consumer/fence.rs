@@ -6,7 +6,7 @@ use super::draft::Draft;
 use super::migration;
 use super::state::ConsumerGroup;
 use crate::group::request::GroupReply;
-use crate::group::{At, GroupShard};
+use crate::group::{GroupMoment, GroupShard};
 use crate::shard::{Millis, Outcome};
 
 /// Removes members and releases their partitions. Downgrades the group if it can, or else raises its epoch.
@@ -40,9 +40,9 @@ pub(in crate::group) fn remove_members(
 }
 
 /// Restarts the session and revocation timers after a replay.
-pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &ConsumerGroup, at: At<'a>) -> Draft<'a> {
+pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &ConsumerGroup, at: GroupMoment<'a>) -> Draft<'a> {
     let mut draft = Draft::new(name, group, at);
-    draft.group.soft.newest_topics_version = at.image.offset;
+    draft.group.soft_state.newest_topics_version = at.image.offset;
     for (id, member) in group.members().iter() {
         if let Some(classic) = &member.metadata.classic_member_metadata {
             // Its next heartbeat starts the timer for rejoining, if it must revoke partitions.
@@ -54,7 +54,7 @@ pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &ConsumerGroup, at: A
             if member.previous_epoch == member.epoch {
                 // Only the former coordinator knew whether it has reported its last change, and a client reports only once.
                 let until = at.now + Millis::from(draft.config.session_timeout_ms);
-                draft.group.soft.unacknowledged.insert(Arc::clone(id), until);
+                draft.group.soft_state.unacknowledged.insert(Arc::clone(id), until);
             }
         }
     }
@@ -62,9 +62,14 @@ pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &ConsumerGroup, at: A
 }
 
 /// Fences the members that have timed out, or continues to resolve regular expressions. `None` if nothing is due.
-pub(in crate::group) fn expire(name: &Arc<str>, group: &ConsumerGroup, at: At<'_>) -> Option<Outcome<GroupShard>> {
-    let fenced = group.soft.timers.fence_late(name, at.now, |late| fence(Draft::new(name, group, at), late, None));
-    if fenced.is_some() || group.soft.resolution.as_ref().is_none_or(|resolution| at.now < resolution.due) {
+pub(in crate::group) fn expire(
+    name: &Arc<str>,
+    group: &ConsumerGroup,
+    at: GroupMoment<'_>,
+) -> Option<Outcome<GroupShard>> {
+    let fenced =
+        group.soft_state.timers.fence_late(name, at.now, |late| fence(Draft::new(name, group, at), late, None));
+    if fenced.is_some() || group.soft_state.resolution.as_ref().is_none_or(|resolution| at.now < resolution.due) {
         return fenced;
     }
 

@@ -28,14 +28,14 @@ use crate::group::error::GroupError;
 use crate::group::record::ConsumerGroupMemberMetadataValue;
 use crate::group::request::GroupReply;
 use crate::group::settings::GroupSettings;
-use crate::group::text::{is_blank, random_uuid, to_arc, wire};
-use crate::group::{At, Group, GroupShard};
+use crate::group::text::{is_blank, random_uuid, to_arc, to_str_bytes};
+use crate::group::{Group, GroupMoment, GroupShard};
 use crate::shard::{Client, Millis, Outcome, Ticket};
 
 /// ConsumerGroupHeartbeat: joining, leaving, reconciling; also on a classic group, which may be converted.
 pub(in crate::group) fn heartbeat(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     ticket: Ticket,
     client: &Client,
     request: &ConsumerGroupHeartbeatRequest,
@@ -50,7 +50,7 @@ pub(in crate::group) fn heartbeat(
 /// The error response to a heartbeat.
 pub(in crate::group) fn refused(error: &GroupError) -> GroupReply {
     let response = ConsumerGroupHeartbeatResponse::default().with_error_code(error.code().code());
-    GroupReply::ConsumerGroupHeartbeat(response.with_error_message(Some(wire(&error.message()))))
+    GroupReply::ConsumerGroupHeartbeat(response.with_error_message(Some(to_str_bytes(&error.message()))))
 }
 
 /// The checks that do not need the group.
@@ -102,12 +102,12 @@ fn check_request(
 /// Handles every heartbeat that is not a leave.
 fn join_or_stay(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     ticket: Ticket,
     client: &Client,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<Outcome<GroupShard>, GroupError> {
-    let mut draft = open(shard, at, request)?;
+    let mut draft = draft_for(shard, at, request)?;
     let id = if request.member_id.is_empty() { new_member_id(ticket.seed) } else { to_arc(&request.member_id) };
     let max_size = at.settings.group_consumer_max_size;
     if !draft.group.has_capacity_for(&id, request.instance_id.as_deref(), max_size) {
@@ -119,7 +119,7 @@ fn join_or_stay(
     }
 
     let before = draft.group.member(&id).cloned().unwrap_or_default();
-    let wants_refresh = draft.group.soft.wants_refresh;
+    let wants_refresh = draft.group.soft_state.wants_refresh;
     let metadata = new_metadata(&before, client, request);
     // Counting the votes visits every member, so do it only if this member's vote changes.
     let changes_vote = metadata.server_assignor != before.metadata.server_assignor;
@@ -143,7 +143,7 @@ fn join_or_stay(
 
     // After a timeout, librdkafka repeats a heartbeat unchanged. The member's epoch shows a missed response only if
     // that had a new epoch. Any other new assignment is repeated until the member reports it.
-    let unacknowledged = &mut draft.group.soft.unacknowledged;
+    let unacknowledged = &mut draft.group.soft_state.unacknowledged;
     if has_changed && after.epoch == before.epoch {
         unacknowledged.insert(Arc::clone(&id), Millis::MAX);
     } else if unacknowledged.contains_key(&id) && owned.is_some_and(|owned| is_reported(&after.assigned, owned)) {
@@ -154,7 +154,7 @@ fn join_or_stay(
         request.member_epoch != before.epoch || unacknowledged.get(&id).is_some_and(|until| at.now < *until);
     let wants_assignment = request.member_epoch == JOIN_EPOCH || is_full_request || has_changed || may_have_missed;
     let response = ConsumerGroupHeartbeatResponse::default()
-        .with_member_id(Some(wire(&id)))
+        .with_member_id(Some(to_str_bytes(&id)))
         .with_member_epoch(after.epoch)
         .with_heartbeat_interval_ms(draft.config.heartbeat_interval_ms)
         .with_assignment(wants_assignment.then(|| to_response(&after.assigned)));
@@ -162,7 +162,11 @@ fn join_or_stay(
 }
 
 /// Returns a draft of the request's group. A joining member may create the group, or upgrade a classic group.
-fn open<'a>(shard: &GroupShard, at: At<'a>, request: &ConsumerGroupHeartbeatRequest) -> Result<Draft<'a>, GroupError> {
+fn draft_for<'a>(
+    shard: &GroupShard,
+    at: GroupMoment<'a>,
+    request: &ConsumerGroupHeartbeatRequest,
+) -> Result<Draft<'a>, GroupError> {
     let name = to_arc(&request.group_id);
     if request.member_epoch != JOIN_EPOCH {
         // The group may have been downgraded when this member timed out. Kafka's GROUP_ID_NOT_FOUND is fatal, while
@@ -335,7 +339,7 @@ fn to_response(partitions: &OwnedPartitions) -> Assignment {
 /// Handles a member that leaves, permanently or temporarily.
 fn leave(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<Outcome<GroupShard>, GroupError> {
     let mut draft = Draft::existing(shard, &to_arc(&request.group_id), at)?;
@@ -350,7 +354,7 @@ fn leave(
         None => {}
     }
     let response = ConsumerGroupHeartbeatResponse::default()
-        .with_member_id(Some(wire(&id)))
+        .with_member_id(Some(to_str_bytes(&id)))
         .with_member_epoch(request.member_epoch);
     let reply = Some(GroupReply::ConsumerGroupHeartbeat(response));
     if request.member_epoch == STATIC_LEAVE_EPOCH {

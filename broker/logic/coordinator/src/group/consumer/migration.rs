@@ -44,14 +44,14 @@ use crate::group::record::{
 };
 use crate::group::request::GroupReply;
 use crate::group::settings::{GroupSettings, MigrationPolicy};
-use crate::group::text::{to_arc, wire};
-use crate::group::{At, GroupShard, LOG};
+use crate::group::text::{to_arc, to_str_bytes};
+use crate::group::{GroupMoment, GroupShard, LOG};
 use crate::shard::{Millis, Outcome};
 
 const MALFORMED: &str = "the embedded consumer protocol is malformed";
 
 /// Converts a classic group that has members into a consumer group.
-pub(super) fn upgrade<'a>(group: &ClassicGroup, at: At<'a>) -> Result<Draft<'a>, GroupError> {
+pub(super) fn upgrade<'a>(group: &ClassicGroup, at: GroupMoment<'a>) -> Result<Draft<'a>, GroupError> {
     let name = &group.group_id;
     // The epoch 0 means that a member is joining.
     let epoch = group.generation.max(1);
@@ -254,7 +254,7 @@ pub(super) fn to_consumer_protocol(
         topics.entry(topic_id).or_default().push(partition);
     }
     let topics = topics.into_iter().filter_map(|(topic_id, partitions)| {
-        let topic = TopicName(wire(&image.topics.by_id(topic_id)?.name));
+        let topic = TopicName(to_str_bytes(&image.topics.by_id(topic_id)?.name));
         Some(TopicPartition::default().with_topic(topic).with_partitions(partitions))
     });
     let assignment = ConsumerProtocolAssignment::default().with_user_data(None);

@@ -9,10 +9,10 @@ use milena_metadata::image::{MetadataDelta, TopicChange};
 
 use super::state::ConsumerGroup;
 use crate::group::readers::ANY_NEW_TOPIC;
-use crate::group::{At, Group, GroupShard, GroupSoft};
+use crate::group::{Group, GroupMoment, GroupShard, GroupSoft};
 
 /// Returns the soft changes that mark the affected groups.
-pub(in crate::group) fn on_image(shard: &GroupShard, at: At<'_>, delta: &MetadataDelta) -> Vec<GroupSoft> {
+pub(in crate::group) fn on_image(shard: &GroupShard, at: GroupMoment<'_>, delta: &MetadataDelta) -> Vec<GroupSoft> {
     let changed =
         delta.topics.changed.values().filter(|change| concerns_assignments(change)).map(|change| &change.after);
     let topics: BTreeSet<&Arc<str>> = delta
@@ -38,9 +38,9 @@ pub(in crate::group) fn on_image(shard: &GroupShard, at: At<'_>, delta: &Metadat
         let may_match_more = has_new_topics && !group.subscribed_regexes().is_empty();
         if reads_changed_topic || may_match_more {
             let mut group = ConsumerGroup::clone(group);
-            group.soft.wants_refresh |= reads_changed_topic;
+            group.soft_state.wants_refresh |= reads_changed_topic;
             if may_match_more {
-                group.soft.newest_topics_version = at.image.offset;
+                group.soft_state.newest_topics_version = at.image.offset;
             }
             soft.push(GroupSoft::Put(Arc::clone(name), Group::Consumer(Arc::new(group))));
         }

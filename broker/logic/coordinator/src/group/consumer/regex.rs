@@ -12,7 +12,7 @@ use milena_metadata::authorizer::Requester;
 use milena_metadata::image::MetadataImage;
 use milena_protocol::Timestamp;
 
-use crate::group::At;
+use crate::group::GroupMoment;
 use crate::group::error::GroupError;
 use crate::group::record::{ConsumerGroupMemberMetadataValue, RegularExpressionValue};
 use crate::re2::Pattern;
@@ -81,7 +81,7 @@ impl Resolution {
         is_new_pattern: bool,
         newest_topics_version: i64,
         client: &Client,
-        at: At<'_>,
+        at: GroupMoment<'_>,
     ) -> Option<Self> {
         let last = resolved.values().next();
         let is_older_than = |interval_ms: i64| {

@@ -48,7 +48,7 @@ pub struct ConsumerGroup {
     /// Regular expression → how many members subscribe to it.
     subscribed_regexes: SmallMap<Arc<str>, usize>,
 
-    pub(super) soft: Soft,
+    pub(super) soft_state: SoftState,
 }
 
 /// How many members name a topic, and how many regular expressions match it.
@@ -74,7 +74,7 @@ impl Subscriptions {
 
 /// State that has no record. A new coordinator rebuilds it.
 #[derive(Clone, Debug)]
-pub(super) struct Soft {
+pub(super) struct SoftState {
     pub(super) timers: GroupTimers,
     /// The metadata of the subscribed topics may have changed. The next heartbeat checks it.
     pub(super) wants_refresh: bool,
@@ -90,7 +90,7 @@ pub(super) struct Soft {
     pub(super) resolution: Option<Arc<Resolution>>,
 }
 
-impl Default for Soft {
+impl Default for SoftState {
     fn default() -> Self {
         Self {
             timers: GroupTimers::default(),
@@ -115,7 +115,7 @@ impl Draftable for ConsumerGroup {
     }
 
     fn timers(&mut self) -> &mut GroupTimers {
-        &mut self.soft.timers
+        &mut self.soft_state.timers
     }
 }
 
@@ -152,7 +152,7 @@ impl Default for ConsumerGroup {
             owners: Owners::default(),
             subscribed_topics: SmallMap::default(),
             subscribed_regexes: SmallMap::default(),
-            soft: Soft::default(),
+            soft_state: SoftState::default(),
         }
     }
 }
@@ -274,8 +274,8 @@ impl ConsumerGroup {
 
     /// The time of the next timeout or resolution step.
     pub(in crate::group) fn deadline(&self) -> Option<Millis> {
-        let resolution = self.soft.resolution.as_ref().map(|resolution| resolution.due);
-        self.soft.timers.deadline().into_iter().chain(resolution).min()
+        let resolution = self.soft_state.resolution.as_ref().map(|resolution| resolution.due);
+        self.soft_state.timers.deadline().into_iter().chain(resolution).min()
     }
 
     /// Whether two groups are equal, apart from their soft state.
@@ -295,7 +295,7 @@ impl ConsumerGroup {
     /// The group without its soft state, as text for comparisons.
     #[cfg(test)]
     pub(super) fn facts(&self) -> String {
-        format!("{:#?}", Self { soft: Soft::default(), ..self.clone() })
+        format!("{:#?}", Self { soft_state: SoftState::default(), ..self.clone() })
     }
 
     fn member_or_new(&self, id: &str) -> Member {
@@ -322,8 +322,8 @@ impl ConsumerGroup {
             self.members.insert(Arc::clone(id), Arc::new(member));
         } else {
             self.members.remove(id);
-            self.soft.timers.remove(id);
-            self.soft.unacknowledged.remove(id);
+            self.soft_state.timers.remove(id);
+            self.soft_state.unacknowledged.remove(id);
         }
     }
 
@@ -381,6 +381,6 @@ impl ConsumerGroup {
         } else {
             self.subscribed_topics.insert(Arc::clone(topic), subscribers);
         }
-        self.soft.has_other_topics |= self.subscribed_topics.len() != before;
+        self.soft_state.has_other_topics |= self.subscribed_topics.len() != before;
     }
 }

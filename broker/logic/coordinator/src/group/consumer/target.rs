@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::assignor::{Assignor, AssignorError, GroupSpec, MemberAssignment, MemberSpec};
 use super::member::Member;
 use super::state::ConsumerGroup;
-use crate::group::At;
+use crate::group::GroupMoment;
 use crate::group::record::{GroupRecord, TopicPartitions};
 use crate::group::settings::GroupSettings;
 
@@ -28,7 +28,11 @@ pub(super) fn assignor(group: &ConsumerGroup, settings: &GroupSettings) -> Assig
 }
 
 /// Computes a new target assignment, and returns the records of the members whose part has changed.
-pub(super) fn compute(name: &Arc<str>, group: &ConsumerGroup, at: At<'_>) -> Result<Vec<GroupRecord>, AssignorError> {
+pub(super) fn compute(
+    name: &Arc<str>,
+    group: &ConsumerGroup,
+    at: GroupMoment<'_>,
+) -> Result<Vec<GroupRecord>, AssignorError> {
     let mut subscriptions = Subscriptions { group, at, known: BTreeMap::new(), topics: BTreeMap::new() };
     let mut members = BTreeMap::new();
     for (id, member) in group.members().iter() {
@@ -51,7 +55,7 @@ type Subscription<'a> = (&'a [Arc<str>], Option<&'a Arc<str>>);
 /// Caches the topic ids of each distinct subscription. Most members have the same subscription.
 struct Subscriptions<'a> {
     group: &'a ConsumerGroup,
-    at: At<'a>,
+    at: GroupMoment<'a>,
     known: BTreeMap<Subscription<'a>, Arc<BTreeSet<Uuid>>>,
     topics: BTreeMap<Uuid, i32>,
 }

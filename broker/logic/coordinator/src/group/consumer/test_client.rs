@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::member::{JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use super::state::ConsumerGroup;
 use crate::group::request::{GroupReply, GroupRequest};
-use crate::group::text::wire;
+use crate::group::text::to_str_bytes;
 use crate::group::{Group, GroupShard};
 use crate::test_support::{Driver, client};
 
@@ -56,19 +56,19 @@ impl Consumer {
     pub(super) fn full_request(&self) -> ConsumerGroupHeartbeatRequest {
         self.request()
             .with_rebalance_timeout_ms(60_000)
-            .with_subscribed_topic_names(Some(self.topics.iter().map(|topic| TopicName(wire(topic))).collect()))
-            .with_subscribed_topic_regex(self.regex.as_deref().map(wire))
-            .with_server_assignor(self.assignor.as_deref().map(wire))
+            .with_subscribed_topic_names(Some(self.topics.iter().map(|topic| TopicName(to_str_bytes(topic))).collect()))
+            .with_subscribed_topic_regex(self.regex.as_deref().map(to_str_bytes))
+            .with_server_assignor(self.assignor.as_deref().map(to_str_bytes))
             .with_topic_partitions(Some(self.owned_by_topic()))
     }
 
     /// A request that says that the member is there.
     pub(super) fn request(&self) -> ConsumerGroupHeartbeatRequest {
         ConsumerGroupHeartbeatRequest::default()
-            .with_group_id(GroupId(wire("group")))
-            .with_member_id(wire(&self.id))
+            .with_group_id(GroupId(to_str_bytes("group")))
+            .with_member_id(to_str_bytes(&self.id))
             .with_member_epoch(self.epoch)
-            .with_instance_id(self.instance_id.as_deref().map(wire))
+            .with_instance_id(self.instance_id.as_deref().map(to_str_bytes))
             .with_rebalance_timeout_ms(-1)
             .with_subscribed_topic_names(None)
             .with_topic_partitions(None)

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Kind, ModernGroup};
-use crate::group::At;
+use crate::group::GroupMoment;
 use crate::group::draft::{Draft, Draftable};
 use crate::group::error::GroupError;
 use crate::group::record::modern::{Entry, TargetEpoch};
@@ -14,7 +14,7 @@ where
     ModernGroup<K>: Draftable,
 {
     /// The group after a replay, with new sessions. Deletes assignments whose members compaction has removed.
-    pub(in crate::group) fn loaded(name: &Arc<str>, group: &ModernGroup<K>, at: At<'a>) -> Self {
+    pub(in crate::group) fn loaded(name: &Arc<str>, group: &ModernGroup<K>, at: GroupMoment<'a>) -> Self {
         let mut draft = Self::new(name, group, at);
         let assigned: BTreeSet<_> = group.targets.keys().chain(group.current.keys()).collect();
         for member in assigned.into_iter().filter(|member| !group.members.contains_key(*member)) {
@@ -33,9 +33,9 @@ where
     }
 
     /// Returns the soft state, and marks it as changed.
-    pub(in crate::group) fn soft(&mut self) -> &mut K::Soft {
+    pub(in crate::group) fn soft_state(&mut self) -> &mut K::SoftState {
         self.has_soft_changes = true;
-        &mut self.group.soft
+        &mut self.group.soft_state
     }
 
     /// Whether the metadata or the group has changed since [`Draft::set_checked`].

@@ -29,13 +29,13 @@ pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
 /// Share groups or streams groups.
 pub trait Kind: Schema {
     /// The soft state that only this kind has.
-    type Soft: Clone + Debug + Default;
+    type SoftState: Clone + Debug + Default;
 
     /// The record of an entry.
     fn record(group: Arc<str>, entry: Entry<Self>) -> GroupRecord;
 
     /// The memory of the state that clients send and that no record stores.
-    fn soft_weight(_soft: &Self::Soft) -> usize {
+    fn soft_weight(_soft: &Self::SoftState) -> usize {
         0
     }
 }
@@ -55,7 +55,7 @@ pub struct ModernGroup<K: Kind> {
     /// current assignment: no comparison reads that.
     pub(super) checked: Option<i64>,
     pub(super) timers: GroupTimers,
-    pub(super) soft: K::Soft,
+    pub(super) soft_state: K::SoftState,
 }
 
 impl<K: Kind> Default for ModernGroup<K> {
@@ -69,7 +69,7 @@ impl<K: Kind> Default for ModernGroup<K> {
             current: WeighedSmallMap::default(),
             checked: None,
             timers: GroupTimers::default(),
-            soft: K::Soft::default(),
+            soft_state: K::SoftState::default(),
         }
     }
 }
@@ -116,13 +116,13 @@ impl<K: Kind> ModernGroup<K> {
     pub(super) fn facts(&self) -> String {
         format!(
             "{:?}",
-            Self { checked: None, timers: GroupTimers::default(), soft: K::Soft::default(), ..self.clone() }
+            Self { checked: None, timers: GroupTimers::default(), soft_state: K::SoftState::default(), ..self.clone() }
         )
     }
 
     fn weight_without_members(&self) -> usize {
         let topics = self.topics.as_ref().map_or(0, Weigh::weight);
-        self.epoch.weight() + self.target_epoch.weight() + topics + K::soft_weight(&self.soft)
+        self.epoch.weight() + self.target_epoch.weight() + topics + K::soft_weight(&self.soft_state)
     }
 
     fn apply(&mut self, entry: Entry<K>) {

@@ -18,7 +18,7 @@ use crate::group::membership::{Committer, MayCommit};
 use crate::group::record::GroupRecord;
 use crate::group::request::{GroupReply, transactional_response};
 use crate::group::text::to_arc;
-use crate::group::{At, GroupShard, OUT_OF_MEMORY};
+use crate::group::{GroupMoment, GroupShard, OUT_OF_MEMORY};
 use crate::shard::{Client, Outcome, ProducerIdAndEpoch};
 
 /// An unknown group has an error of its own from this version of OffsetCommit on.
@@ -33,7 +33,7 @@ const TOO_LARGE: ResponseError = ResponseError::InvalidCommitOffsetSize;
 /// OffsetCommit. `commit_timestamps` are there in v1 only, one for each offset; -1 is now.
 pub(in crate::group) fn commit(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     client: &Client,
     request: &OffsetCommitRequest,
     commit_timestamps: &[Timestamp],
@@ -108,7 +108,7 @@ fn refused(request: &OffsetCommitRequest, error: ResponseError) -> Outcome<Group
 /// TxnOffsetCommit: the records belong to the producer's transaction, and count once that is committed.
 pub(in crate::group) fn commit_in_transaction(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     client: &Client,
     request: &TxnOffsetCommitRequest,
 ) -> Outcome<GroupShard> {
@@ -173,7 +173,7 @@ impl<'a> OffsetRecords<'a> {
     /// Checks whether this client may commit under this name.
     fn begin(
         shard: &'a GroupShard,
-        at: At<'_>,
+        at: GroupMoment<'_>,
         group_id: &StrBytes,
         committer: &Committer<'a>,
     ) -> Result<Self, ResponseError> {

@@ -13,7 +13,7 @@ use milena_protocol::wire::STRING_BYTES_MAX;
 use super::OffsetCommitValue;
 use crate::group::record::GroupRecord;
 use crate::group::request::{Copied, CopiedOffset, GroupReply};
-use crate::group::{At, Group, GroupShard, OUT_OF_MEMORY};
+use crate::group::{Group, GroupMoment, GroupShard, OUT_OF_MEMORY};
 use crate::shard::Outcome;
 
 /// How often an offset is renewed within `offsets.retention.minutes`. It keeps most of that time if the source is lost.
@@ -21,7 +21,7 @@ const RENEWALS: Timestamp = 10;
 
 pub(in crate::group) fn copy(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     name: &Arc<str>,
     wanted: Vec<CopiedOffset>,
 ) -> Outcome<GroupShard> {
@@ -67,7 +67,11 @@ pub(in crate::group) fn copy(
 }
 
 /// The value that replaces `known`; `None` if `known` stays.
-fn next_value(at: At<'_>, known: Option<&OffsetCommitValue>, wanted: &CopiedOffset) -> Option<OffsetCommitValue> {
+fn next_value(
+    at: GroupMoment<'_>,
+    known: Option<&OffsetCommitValue>,
+    wanted: &CopiedOffset,
+) -> Option<OffsetCommitValue> {
     if !wanted.overrides && !known.is_some_and(|known| known.is_copy) {
         return None;
     }

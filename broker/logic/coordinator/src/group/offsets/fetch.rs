@@ -20,13 +20,13 @@ use uuid::Uuid;
 
 use super::{Committed, Key, NameId, Offsets};
 use crate::group::request::GroupReply;
-use crate::group::text::wire;
-use crate::group::{At, GroupShard};
+use crate::group::text::to_str_bytes;
+use crate::group::{GroupMoment, GroupShard};
 use crate::shard::Outcome;
 
 pub(in crate::group) fn fetch(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     require_stable: bool,
     request: &OffsetFetchRequestGroup,
 ) -> Outcome<GroupShard> {
@@ -54,7 +54,7 @@ pub(in crate::group) fn fetch(
 }
 
 /// The id of the topic that has this name now, nil if there is none.
-fn current_topic_id(at: At<'_>, name: &str) -> Uuid {
+fn current_topic_id(at: GroupMoment<'_>, name: &str) -> Uuid {
     at.image.topics.by_name(name).map_or_else(Uuid::nil, |topic| topic.id)
 }
 
@@ -68,7 +68,7 @@ fn shown(offset: i64, parting: Option<Parting>, is_copy: bool, committed_at: Tim
     parting.map_or(offset, |parting| offset.max(parting.log_start))
 }
 
-fn shown_offset(at: At<'_>, topic_id: Uuid, partition: i32, Committed { value, .. }: &Committed) -> i64 {
+fn shown_offset(at: GroupMoment<'_>, topic_id: Uuid, partition: i32, Committed { value, .. }: &Committed) -> i64 {
     shown(value.offset, at.image.mirrors.partition(topic_id, partition).parting, value.is_copy, value.commit_timestamp)
 }
 
@@ -87,7 +87,7 @@ impl Visible<'_> {
 
     fn fetch_topic(
         &self,
-        at: At<'_>,
+        at: GroupMoment<'_>,
         group: Option<NameId>,
         topic: &OffsetFetchRequestTopics,
     ) -> OffsetFetchResponseTopics {
@@ -104,7 +104,7 @@ impl Visible<'_> {
             .with_partitions(partitions.collect())
     }
 
-    fn fetch_all(&self, at: At<'_>, group: NameId) -> Vec<OffsetFetchResponseTopics> {
+    fn fetch_all(&self, at: GroupMoment<'_>, group: NameId) -> Vec<OffsetFetchResponseTopics> {
         let mut topics: Vec<OffsetFetchResponseTopics> = Vec::new();
         let mut current = None;
         for (key, _) in self.offsets.committed.range(Key::all_of(group)) {
@@ -113,7 +113,7 @@ impl Visible<'_> {
                 Some((topic, topic_id)) if topic == key.topic => topic_id,
                 _ => {
                     let name: &Arc<str> = self.offsets.topics.name(key.topic);
-                    topics.push(OffsetFetchResponseTopics::default().with_name(TopicName(wire(name))));
+                    topics.push(OffsetFetchResponseTopics::default().with_name(TopicName(to_str_bytes(name))));
                     current_topic_id(at, name)
                 }
             };
@@ -148,7 +148,7 @@ impl Visible<'_> {
             Some((Committed { value, .. }, shown)) => response
                 .with_committed_offset(shown)
                 .with_committed_leader_epoch(value.leader_epoch)
-                .with_metadata(Some(wire(&value.metadata))),
+                .with_metadata(Some(to_str_bytes(&value.metadata))),
             None => response,
         }
     }

@@ -14,7 +14,7 @@ use milena_protocol::types::NO_TIMESTAMP;
 use super::{Committed, Key, OffsetsSoft};
 use crate::group::membership::{RetentionStart, group_tombstones};
 use crate::group::record::GroupRecord;
-use crate::group::{At, Group, GroupShard, GroupSoft};
+use crate::group::{Group, GroupMoment, GroupShard, GroupSoft};
 use crate::shard::Outcome;
 
 /// Maximum tombstones of offsets in one step.
@@ -22,12 +22,12 @@ const RECORDS_MAX: usize = 1_000;
 /// A step ends after it has scanned this many groups and offsets. A group is always scanned completely.
 const SCANNED_MAX: usize = 10_000;
 
-pub(in crate::group) fn loaded(at: At<'_>) -> OffsetsSoft {
+pub(in crate::group) fn loaded(at: GroupMoment<'_>) -> OffsetsSoft {
     OffsetsSoft::CheckRetention { at: at.now + at.settings.offsets_retention_check_interval_ms, after: None }
 }
 
 /// Runs the next step of the retention check.
-pub(in crate::group) fn expire(shard: &GroupShard, at: At<'_>) -> Outcome<GroupShard> {
+pub(in crate::group) fn expire(shard: &GroupShard, at: GroupMoment<'_>) -> Outcome<GroupShard> {
     let Some((_, after)) = shard.offsets.retention.as_ref().filter(|(due, _)| *due <= at.now) else {
         return Outcome::default();
     };
@@ -56,7 +56,7 @@ fn next_group<'a>(shard: &'a GroupShard, after: Option<&str>) -> Option<&'a Arc<
 
 /// Appends the tombstones of a group's expired offsets, up to `RECORDS_MAX`, and those of the group if no offset is
 /// left. Returns the number of scanned offsets.
-fn expire_group(shard: &GroupShard, at: At<'_>, name: &Arc<str>, records: &mut Vec<GroupRecord>) -> usize {
+fn expire_group(shard: &GroupShard, at: GroupMoment<'_>, name: &Arc<str>, records: &mut Vec<GroupRecord>) -> usize {
     let offsets = &shard.offsets;
     let group = shard.groups.get(name);
     let start = group.map_or(RetentionStart::Commit, Group::retention_start);
@@ -87,7 +87,7 @@ fn expire_group(shard: &GroupShard, at: At<'_>, name: &Arc<str>, records: &mut V
 }
 
 impl Committed {
-    fn is_expired(&self, at: At<'_>, start: RetentionStart) -> bool {
+    fn is_expired(&self, at: GroupMoment<'_>, start: RetentionStart) -> bool {
         let start = match start {
             RetentionStart::Commit => self.value.commit_timestamp,
             // A mirror renews its offsets in an empty group.

@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::super::request::{GroupReply, GroupRequest};
 use super::super::settings::GroupSettings;
 use super::super::test_support::{Groups, Member};
-use super::super::text::wire;
+use super::super::text::to_str_bytes;
 use super::*;
 use crate::shard::Shard as _;
 use crate::test_support::{WALL_AT_ZERO, client};
@@ -31,7 +31,7 @@ fn groups() -> Groups {
 }
 
 fn name(topic: &str) -> TopicName {
-    TopicName(wire(topic))
+    TopicName(to_str_bytes(topic))
 }
 
 /// OffsetCommit of a simple consumer, for one partition.
@@ -39,7 +39,7 @@ fn commit_request(group: &str, topic: &str, partition: i32, offset: i64) -> Offs
     let entry = OffsetCommitRequestPartition::default().with_partition_index(partition).with_committed_offset(offset);
     let topic = OffsetCommitRequestTopic::default().with_name(name(topic)).with_partitions(vec![entry]);
     OffsetCommitRequest::default()
-        .with_group_id(GroupId(wire(group)))
+        .with_group_id(GroupId(to_str_bytes(group)))
         .with_generation_id_or_member_epoch(-1)
         .with_retention_time_ms(-1)
         .with_topics(vec![topic])
@@ -57,13 +57,13 @@ fn transactional_request(
     let entry =
         TxnOffsetCommitRequestPartition::default().with_partition_index(partition).with_committed_offset(offset);
     TxnOffsetCommitRequest::default()
-        .with_group_id(GroupId(wire(group)))
+        .with_group_id(GroupId(to_str_bytes(group)))
         .with_producer_id(producer.producer_id.into())
         .with_producer_epoch(producer.producer_epoch)
         .with_generation_id_or_member_epoch(generation)
         .with_topics(vec![
             TxnOffsetCommitRequestTopic::default()
-                .with_name(TopicName(wire(topic)))
+                .with_name(TopicName(to_str_bytes(topic)))
                 .with_topic_id(Uuid::nil())
                 .with_partitions(vec![entry]),
         ])
@@ -87,7 +87,7 @@ impl Groups {
 
     fn commit_as(&mut self, member: &Member, topic: &str, offset: i64) -> i16 {
         let request = commit_request(&member.group, topic, 0, offset)
-            .with_member_id(wire(&member.id))
+            .with_member_id(to_str_bytes(&member.id))
             .with_generation_id_or_member_epoch(member.generation);
         self.commit(8, request)
     }
@@ -135,7 +135,7 @@ impl Groups {
         topics: Option<Vec<OffsetFetchRequestTopics>>,
     ) -> Vec<(String, Uuid, Vec<(i32, i64, i16)>)> {
         let group = OffsetFetchRequestGroup::default()
-            .with_group_id(GroupId(wire(group)))
+            .with_group_id(GroupId(to_str_bytes(group)))
             .with_member_epoch(-1)
             .with_topics(topics);
         match self.call(GroupRequest::OffsetFetch { client: client("client", 9), require_stable, group }) {
@@ -157,7 +157,8 @@ impl Groups {
     fn delete_offset(&mut self, group: &str, topic: &str, partition: i32) -> (i16, Option<i16>) {
         let entry = OffsetDeleteRequestPartition::default().with_partition_index(partition);
         let topic = OffsetDeleteRequestTopic::default().with_name(name(topic)).with_partitions(vec![entry]);
-        let request = OffsetDeleteRequest::default().with_group_id(GroupId(wire(group))).with_topics(vec![topic]);
+        let request =
+            OffsetDeleteRequest::default().with_group_id(GroupId(to_str_bytes(group))).with_topics(vec![topic]);
         match self.call(GroupRequest::OffsetDelete { request }) {
             GroupReply::OffsetDelete(response) => {
                 let entry = response.topics.first().and_then(|topic| topic.partitions.first());
@@ -214,7 +215,7 @@ fn offsets_of_made_up_groups_take_no_more_than_the_memory_that_is_left_and_other
     groups.commit_simply("usual", "t", 0, 1);
     let noted = |group: &str| {
         let mut request = commit_request(group, "t", 0, 1);
-        request.topics[0].partitions[0].committed_metadata = Some(wire(&"x".repeat(4_096)));
+        request.topics[0].partitions[0].committed_metadata = Some(to_str_bytes(&"x".repeat(4_096)));
         request
     };
     let codes: Vec<_> = (0..1_000).map(|index| groups.commit(9, noted(&format!("made-up-{index}")))).collect();
@@ -246,7 +247,7 @@ fn too_long_metadata_refuse_their_partition_only() {
         let mut request = commit_request("g", "t", 0, 5);
         let mut long = request.topics[0].partitions[0].clone();
         request.topics[0].partitions[0].partition_index = 1;
-        long.committed_metadata = Some(wire(metadata));
+        long.committed_metadata = Some(to_str_bytes(metadata));
         request.topics[0].partitions.insert(0, long);
         assert_eq!(groups.commit(9, request), expected, "{} bytes", metadata.len());
         assert_eq!(groups.fetch(false, "g", "t", 1), (5, 0));

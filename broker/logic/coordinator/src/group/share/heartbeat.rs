@@ -30,13 +30,13 @@ use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH, by_topic};
 use crate::group::record::modern::Entry;
 use crate::group::record::share::{Current, Epoch, Metadata, Partitions, Target};
 use crate::group::request::GroupReply;
-use crate::group::text::{is_blank, to_arc, wire};
-use crate::group::{At, GroupShard, metadata_hash};
+use crate::group::text::{is_blank, to_arc, to_str_bytes};
+use crate::group::{GroupMoment, GroupShard, metadata_hash};
 use crate::shard::{Client, Outcome};
 
 pub(in crate::group) fn heartbeat(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     client: &Client,
     request: &ShareGroupHeartbeatRequest,
 ) -> Outcome<GroupShard> {
@@ -50,11 +50,15 @@ pub(in crate::group) fn heartbeat(
 /// The error response to a heartbeat.
 pub(in crate::group) fn refused(error: &GroupError) -> GroupReply {
     let response = ShareGroupHeartbeatResponse::default().with_error_code(error.code().code());
-    GroupReply::ShareGroupHeartbeat(response.with_error_message(Some(wire(&error.message()))))
+    GroupReply::ShareGroupHeartbeat(response.with_error_message(Some(to_str_bytes(&error.message()))))
 }
 
 /// Fences the members that have timed out. `None` if there are none.
-pub(in crate::group) fn expire(name: &Arc<str>, group: &ShareGroup, at: At<'_>) -> Option<Outcome<GroupShard>> {
+pub(in crate::group) fn expire(
+    name: &Arc<str>,
+    group: &ShareGroup,
+    at: GroupMoment<'_>,
+) -> Option<Outcome<GroupShard>> {
     group.timers.fence_late(name, at.now, |late| fence(Draft::new(name, group, at), late, None))
 }
 
@@ -69,7 +73,7 @@ fn check_request(request: &ShareGroupHeartbeatRequest) -> Result<(), GroupError>
 
 fn join_or_stay(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     client: &Client,
     request: &ShareGroupHeartbeatRequest,
 ) -> Result<Outcome<GroupShard>, GroupError> {
@@ -116,7 +120,7 @@ fn join_or_stay(
         || request.member_epoch != before.member_epoch
         || (before.previous_member_epoch == before.member_epoch && after.member_epoch != before.member_epoch);
     let response = ShareGroupHeartbeatResponse::default()
-        .with_member_id(Some(wire(&id)))
+        .with_member_id(Some(to_str_bytes(&id)))
         .with_member_epoch(after.member_epoch)
         .with_heartbeat_interval_ms(draft.config.heartbeat_interval_ms)
         .with_assignment(needs_assignment.then(|| to_response(&after.assigned_partitions)));
@@ -158,7 +162,7 @@ fn subscribed_topics(group: &ShareGroup) -> BTreeSet<Arc<str>> {
 }
 
 /// The ids of the topics that exist.
-fn topic_ids<'a>(names: impl IntoIterator<Item = &'a Arc<str>>, at: At<'_>) -> BTreeSet<Uuid> {
+fn topic_ids<'a>(names: impl IntoIterator<Item = &'a Arc<str>>, at: GroupMoment<'_>) -> BTreeSet<Uuid> {
     names.into_iter().filter_map(|name| at.image.topics.by_name(name)).map(|topic| topic.id).collect()
 }
 
@@ -223,7 +227,7 @@ fn to_response(topics: &[Partitions]) -> Assignment {
 
 fn leave(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     request: &ShareGroupHeartbeatRequest,
 ) -> Result<Outcome<GroupShard>, GroupError> {
     let draft = Draft::existing(shard, &to_arc(&request.group_id), at)?;
@@ -231,7 +235,7 @@ fn leave(
     draft.check_member(&id)?;
 
     let response =
-        ShareGroupHeartbeatResponse::default().with_member_id(Some(wire(&id))).with_member_epoch(LEAVE_EPOCH);
+        ShareGroupHeartbeatResponse::default().with_member_id(Some(to_str_bytes(&id))).with_member_epoch(LEAVE_EPOCH);
     Ok(fence(draft, &[id], Some(GroupReply::ShareGroupHeartbeat(response))))
 }
 

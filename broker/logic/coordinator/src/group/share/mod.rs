@@ -44,7 +44,7 @@ pub struct Wait {
 
 impl Kind for Share {
     /// The topics whose state is being initialized or deleted.
-    type Soft = SmallMap<Uuid, Wait>;
+    type SoftState = SmallMap<Uuid, Wait>;
 
     fn record(group: Arc<str>, entry: Entry<Self>) -> GroupRecord {
         GroupRecord::Share { group, entry }

@@ -26,7 +26,7 @@ use crate::group::modern::by_topic;
 use crate::group::record::modern::Entry;
 use crate::group::record::share::{NamedPartitions, NamedTopic, Partitions, StatePartitions};
 use crate::group::request::{GroupReply, Initialization, ShareStateRequest, ShareStateStep};
-use crate::group::{At, GroupShard};
+use crate::group::{GroupMoment, GroupShard};
 use crate::shard::{Millis, Outcome};
 use crate::weight::{Weigh as _, fits};
 
@@ -116,7 +116,7 @@ pub(super) fn initialize_missing(draft: &mut Draft<'_>, topics: &BTreeSet<Arc<st
     let (at, states) = (draft.at, States::of(&draft.group));
     let (mut start_offsets, mut is_complete) = (BTreeMap::new(), true);
     for topic in topics.iter().filter_map(|name| at.image.topics.by_name(name)) {
-        let is_busy = draft.group.soft.get(&topic.id).is_some_and(|wait| at.now < wait.until);
+        let is_busy = draft.group.soft_state.get(&topic.id).is_some_and(|wait| at.now < wait.until);
         let all = topic.partitions.keys().map(|index| TopicIdPartition::new(topic.id, *index));
         for partition in all.filter(|partition| !states.initialized.contains(partition)) {
             is_complete = false;
@@ -136,7 +136,7 @@ pub(super) fn initialize_missing(draft: &mut Draft<'_>, topics: &BTreeSet<Arc<st
 /// Decides the first or the third step for an administrator, or the third one for a heartbeat.
 pub(in crate::group) fn decide(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     name: &Arc<str>,
     request: ShareStateRequest,
 ) -> Outcome<GroupShard> {
@@ -191,14 +191,22 @@ pub(in crate::group) fn decide(
 }
 
 /// The first step of DeleteGroups for an empty group; `None` if it has no state.
-pub(in crate::group) fn delete_state(name: &Arc<str>, group: &ShareGroup, at: At<'_>) -> Option<Outcome<GroupShard>> {
+pub(in crate::group) fn delete_state(
+    name: &Arc<str>,
+    group: &ShareGroup,
+    at: GroupMoment<'_>,
+) -> Option<Outcome<GroupShard>> {
     let mut draft = Draft::new(name, group, at);
     let partitions = begin_deletion(&mut draft, &States::of(group).topics());
     (!partitions.is_empty()).then(|| draft.finish(Some(GroupReply::DeleteShareStateFirst(partitions))))
 }
 
 /// Groups forget deleted topics. The share coordinator deletes their state by itself.
-pub(in crate::group) fn on_image(shard: &GroupShard, at: At<'_>, delta: &MetadataDelta) -> Outcome<GroupShard> {
+pub(in crate::group) fn on_image(
+    shard: &GroupShard,
+    at: GroupMoment<'_>,
+    delta: &MetadataDelta,
+) -> Outcome<GroupShard> {
     let mut outcome = Outcome::default();
     let deleted: BTreeSet<Uuid> = delta.topics.deleted.values().map(|topic| topic.id).collect();
     if deleted.is_empty() {
@@ -219,7 +227,7 @@ pub(in crate::group) fn on_image(shard: &GroupShard, at: At<'_>, delta: &Metadat
 }
 
 /// Prepares the group after a replay. Requests of the previous coordinator may still be in flight.
-pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &ShareGroup, at: At<'a>) -> Draft<'a> {
+pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &ShareGroup, at: GroupMoment<'a>) -> Draft<'a> {
     let mut draft = Draft::loaded(name, group, at);
     wait_for(&mut draft, &States { initialized: PartitionSet::new(), ..States::of(group) }.topics());
     draft
@@ -261,7 +269,7 @@ fn end_initialization(
 ) {
     let mut states = States::of(&draft.group);
     let is_newest =
-        |topic| heartbeat_at.is_none() || heartbeat_at == draft.group.soft.get(topic).map(|wait| wait.since);
+        |topic| heartbeat_at.is_none() || heartbeat_at == draft.group.soft_state.get(topic).map(|wait| wait.since);
     let ended = done.iter().chain(failed).filter(|partition| states.initializing.contains(*partition));
     let topics: BTreeSet<Uuid> = ended.map(|id| &id.topic_id).filter(|topic| is_newest(topic)).copied().collect();
     for partition in done.iter().filter(|id| topics.contains(&id.topic_id)) {
@@ -299,14 +307,14 @@ fn end_deletion(draft: &mut Draft<'_>, topics: &BTreeSet<Uuid>) {
 fn wait_for(draft: &mut Draft<'_>, topics: &BTreeSet<Uuid>) {
     let (now, interval) = (draft.at.now, i64::from(draft.at.settings.group_share_initialize_retry_interval_ms));
     for topic in topics {
-        let expired = draft.group.soft.get(topic).filter(|wait| wait.until <= now);
+        let expired = draft.group.soft_state.get(topic).filter(|wait| wait.until <= now);
         let length = expired.map_or(interval, |wait| 2 * (wait.until - wait.since));
-        draft.soft().insert(*topic, Wait { since: now, until: now + length });
+        draft.soft_state().insert(*topic, Wait { since: now, until: now + length });
     }
 }
 
 fn stop_waiting(draft: &mut Draft<'_>, topics: &BTreeSet<Uuid>) {
     for topic in topics {
-        draft.soft().remove(topic);
+        draft.soft_state().remove(topic);
     }
 }

@@ -14,7 +14,7 @@ use super::*;
 use crate::group::request::{GroupReply, GroupRequest, Initialization, ShareStateRequest, ShareStateStep};
 use crate::group::settings::GroupSettings;
 use crate::group::test_support::{Groups, LATE_MEMBERS, Member, at_once, check_fencing_of_many, topic_id};
-use crate::group::text::wire;
+use crate::group::text::to_str_bytes;
 use crate::test_support::{LogEntry, client};
 
 /// What a share consumer remembers.
@@ -32,10 +32,10 @@ impl Consumer {
     }
 
     fn request(&self) -> ShareGroupHeartbeatRequest {
-        let topics = self.topics.iter().map(|topic| TopicName(wire(topic))).collect();
+        let topics = self.topics.iter().map(|topic| TopicName(to_str_bytes(topic))).collect();
         ShareGroupHeartbeatRequest::default()
-            .with_group_id(GroupId(wire("group")))
-            .with_member_id(wire(&self.id))
+            .with_group_id(GroupId(to_str_bytes("group")))
+            .with_member_id(to_str_bytes(&self.id))
             .with_member_epoch(self.epoch)
             .with_subscribed_topic_names((self.epoch == 0).then_some(topics))
     }
@@ -277,9 +277,9 @@ fn heartbeats_are_refused_in_kafkas_words() {
     groups.settings.group_share_max_size = 1;
     groups.submit(Member { group: "classic".into(), ..Member::new("", &[]).with_version(3) }.join());
     let (known, joining) = (consumer.request(), Consumer::new("2", &["a"]).request());
-    let named = |request: &ShareGroupHeartbeatRequest, name| request.clone().with_group_id(GroupId(wire(name)));
+    let named = |request: &ShareGroupHeartbeatRequest, name| request.clone().with_group_id(GroupId(to_str_bytes(name)));
     for (request, code, message) in [
-        (known.clone().with_member_id(wire(" ")), 42, "MemberId can't be empty."),
+        (known.clone().with_member_id(to_str_bytes(" ")), 42, "MemberId can't be empty."),
         (known.clone().with_member_epoch(0), 42, "SubscribedTopicNames must be set in first request."),
         (known.clone().with_member_epoch(-2), 42, "MemberEpoch is invalid."),
         (named(&known, "x"), 69, "Share group x not found."),
@@ -466,7 +466,7 @@ fn a_group_deletes_what_a_failed_initialization_may_have_left() {
 fn a_full_coordinator_keeps_its_members_and_takes_no_large_one() {
     let (mut groups, mut consumer) = reading();
     groups.memory = 1 << 20;
-    let names = (0..10_000).map(|index| TopicName(wire(&index.to_string()))).collect();
+    let names = (0..10_000).map(|index| TopicName(to_str_bytes(&index.to_string()))).collect();
     let large = Consumer::new("2", &[]).request().with_subscribed_topic_names(Some(names));
     assert_eq!(send(&mut groups, large).error_code, ResponseError::CoordinatorNotAvailable.code());
     groups.memory = 0;

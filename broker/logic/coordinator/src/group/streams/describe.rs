@@ -71,17 +71,18 @@ pub(super) fn endpoints(
 /// Internal topics have their partition counts once the topology is ready.
 fn describe_topology(group: &StreamsGroup) -> Option<DescribedTopology> {
     let topology = &group.topics.as_ref()?.topology;
-    let mut subtopologies: Vec<_> = match group.soft.configured.as_ref().filter(|it| it.not_ready_status.is_none()) {
-        Some(configured) => configured.subtopologies.values().map(|part| part.topics.clone()).collect(),
-        None => topology.subtopologies.iter().map(topology::sorted).collect(),
-    };
+    let mut subtopologies: Vec<_> =
+        match group.soft_state.configured.as_ref().filter(|it| it.not_ready_status.is_none()) {
+            Some(configured) => configured.subtopologies.values().map(|part| part.topics.clone()).collect(),
+            None => topology.subtopologies.iter().map(topology::sorted).collect(),
+        };
     subtopologies.sort_by(|one, other| one.subtopology_id.cmp(&other.subtopology_id));
     Some(DescribedTopology { epoch: topology.epoch, subtopologies: Some(subtopologies) })
 }
 
 fn describe_member(group: &StreamsGroup, id: &Arc<str>, metadata: &Metadata) -> DescribedMember {
     let (metadata, current) = (metadata.clone(), group.current_of(id));
-    let reported = group.soft.task_offsets.get(id).cloned().unwrap_or_default();
+    let reported = group.soft_state.task_offsets.get(id).cloned().unwrap_or_default();
     DescribedMember {
         member_id: Arc::clone(id),
         member_epoch: current.member_epoch,

@@ -12,7 +12,7 @@ use milena_protocol::messages::streams_group::{
 use super::assignor::{self, MemberSpec, SubtopologySpec};
 use super::reconcile::{check_epoch, has_same_tasks, holds, next_step, reports_its_tasks, task_ids};
 use super::topology::{self, ConfiguredTopology, StatusCode, has_repeats};
-use super::{Draft, Soft, StreamsGroup, TASKS_IN_ONE_BATCH, describe, instances, request, task_offsets};
+use super::{Draft, SoftState, StreamsGroup, TASKS_IN_ONE_BATCH, describe, instances, request, task_offsets};
 use crate::group::config::{initial_rebalance_delay_ms, standby_replicas, task_config};
 use crate::group::draft::Draftable as _;
 use crate::group::error::{GroupError, require};
@@ -20,7 +20,7 @@ use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::group::record::modern::{Entry, Value};
 use crate::group::record::streams::{Current, Epoch, IndexedTopology, Metadata, UNREVOKED_TASKS};
 use crate::group::request::GroupReply;
-use crate::group::{At, Group, GroupShard, metadata_hash};
+use crate::group::{Group, GroupMoment, GroupShard, metadata_hash};
 use crate::shard::{Client, Outcome};
 use crate::weight::{Weigh as _, fits};
 
@@ -33,7 +33,7 @@ const MISSING_TAGS_VERSION: i16 = 1;
 
 pub(in crate::group) fn heartbeat(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     client: &Client,
     request: &StreamsGroupHeartbeatRequest,
 ) -> Outcome<GroupShard> {
@@ -52,15 +52,20 @@ pub(in crate::group) fn refused(error: &GroupError) -> GroupReply {
 }
 
 /// Fences the members that have timed out, or ends the initial delay. `None` if nothing is due.
-pub(in crate::group) fn expire(name: &Arc<str>, group: &StreamsGroup, at: At<'_>) -> Option<Outcome<GroupShard>> {
+pub(in crate::group) fn expire(
+    name: &Arc<str>,
+    group: &StreamsGroup,
+    at: GroupMoment<'_>,
+) -> Option<Outcome<GroupShard>> {
     let fenced = group.timers.fence_late(name, at.now, |late| fence(Draft::new(name, group, at), late, None));
-    fenced.or_else(|| group.soft.delayed_until.filter(|until| *until <= at.now).map(|_| end_delay(name, group, at)))
+    fenced
+        .or_else(|| group.soft_state.delayed_until.filter(|until| *until <= at.now).map(|_| end_delay(name, group, at)))
 }
 
-fn end_delay(name: &Arc<str>, group: &StreamsGroup, at: At<'_>) -> Outcome<GroupShard> {
+fn end_delay(name: &Arc<str>, group: &StreamsGroup, at: GroupMoment<'_>) -> Outcome<GroupShard> {
     let mut draft = Draft::new(name, group, at);
-    draft.soft().delayed_until = None;
-    if let Some(configured) = group.soft.configured.as_ref().filter(|_| !group.is_empty()) {
+    draft.soft_state().delayed_until = None;
+    if let Some(configured) = group.soft_state.configured.as_ref().filter(|_| !group.is_empty()) {
         let mut assigned = Draft::new(name, &draft.group, at);
         update_target_assignment(&mut assigned, configured);
         // If the assignment exceeds the memory limit, the next heartbeat retries and gets the error.
@@ -72,7 +77,7 @@ fn end_delay(name: &Arc<str>, group: &StreamsGroup, at: At<'_>) -> Outcome<Group
 }
 
 /// Restarts the session and revocation timers after a replay.
-pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &StreamsGroup, at: At<'a>) -> Draft<'a> {
+pub(in crate::group) fn loaded<'a>(name: &Arc<str>, group: &StreamsGroup, at: GroupMoment<'a>) -> Draft<'a> {
     let mut draft = Draft::loaded(name, group, at);
     for id in group.members.keys() {
         update_revocation_timeout(&mut draft, id);
@@ -87,7 +92,7 @@ fn without_status() -> StreamsGroupHeartbeatResponse {
 
 fn join_or_stay(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     client: &Client,
     request: &StreamsGroupHeartbeatRequest,
 ) -> Result<Outcome<GroupShard>, GroupError> {
@@ -136,7 +141,7 @@ fn join_or_stay(
     reconcile(&mut draft, request)?;
     status.extend(configured.not_ready_status.clone());
     note_shutdown(&mut draft, request);
-    status.extend(draft.group.soft.shutdown_by.as_ref().map(|member| {
+    status.extend(draft.group.soft_state.shutdown_by.as_ref().map(|member| {
         StatusCode::ShutdownApplication.with(format!(
             "Streams group member {member} encountered a fatal error and requested a shutdown for the entire application."
         ))
@@ -160,20 +165,21 @@ fn join_or_stay(
         response.warmup_tasks = Some(Vec::new());
     }
     if is_endpoint_changed || has_changed && has_endpoint {
-        let epoch = &mut draft.soft().endpoint_information_epoch;
+        let epoch = &mut draft.soft_state().endpoint_information_epoch;
         *epoch = epoch.wrapping_add(1);
     }
-    if draft.group.soft.endpoint_information_epoch != request.endpoint_information_epoch {
+    if draft.group.soft_state.endpoint_information_epoch != request.endpoint_information_epoch {
         response.partitions_by_user_endpoint = Some(describe::endpoints(&draft.group, id, &configured, at.image));
     }
 
     if shard.groups.get(&draft.name).and_then(StreamsGroup::of).is_none() {
         // Kafka keeps only the records and the timers of a group's first heartbeat, and clients can tell.
-        draft.group.soft = Soft { delayed_until: draft.group.soft.delayed_until, ..Soft::default() };
+        draft.group.soft_state =
+            SoftState { delayed_until: draft.group.soft_state.delayed_until, ..SoftState::default() };
     } else if needed_check {
         draft.set_checked();
     }
-    response.endpoint_information_epoch = draft.group.soft.endpoint_information_epoch;
+    response.endpoint_information_epoch = draft.group.soft_state.endpoint_information_epoch;
     let reply = GroupReply::StreamsGroupHeartbeat(response, configured.missing.clone());
     Ok(Outcome { is_divisible: !is_new && is_large(&configured), ..draft.finish_heartbeat(Arc::clone(id), reply) })
 }
@@ -184,7 +190,7 @@ fn is_large(configured: &ConfiguredTopology) -> bool {
 }
 
 /// Returns a draft of the group that a member joins. It replaces an empty classic group, whose offsets stay.
-fn join<'a>(shard: &GroupShard, at: At<'a>, name: &Arc<str>) -> Result<Draft<'a>, GroupError> {
+fn join<'a>(shard: &GroupShard, at: GroupMoment<'a>, name: &Arc<str>) -> Result<Draft<'a>, GroupError> {
     let is_empty_classic = match shard.groups.get(name) {
         Some(Group::Classic(group)) => group.is_empty(),
         Some(Group::Consumer(_) | Group::Share(_) | Group::Streams(_)) => false,
@@ -194,7 +200,7 @@ fn join<'a>(shard: &GroupShard, at: At<'a>, name: &Arc<str>) -> Result<Draft<'a>
 
     let delay_ms = initial_rebalance_delay_ms(name, at);
     if draft.group.is_empty() && delay_ms > 0 {
-        draft.soft().delayed_until.get_or_insert(at.now + i64::from(delay_ms));
+        draft.soft_state().delayed_until.get_or_insert(at.now + i64::from(delay_ms));
     }
     Ok(draft)
 }
@@ -265,7 +271,7 @@ fn update_topology(draft: &mut Draft<'_>, brought: Option<&Topology>) -> Result<
 
 /// The topology with the partition counts of the present metadata.
 fn configure(draft: &mut Draft<'_>, topology: &Topology) -> Result<Arc<ConfiguredTopology>, GroupError> {
-    let known = draft.group.soft.configured.clone();
+    let known = draft.group.soft_state.configured.clone();
     let metadata_hash = match &known {
         Some(known) if !draft.needs_check() => known.metadata_hash,
         _ => metadata_hash::of_group(topology::required_topics(topology).into_iter(), draft.at.image),
@@ -275,7 +281,7 @@ fn configure(draft: &mut Draft<'_>, topology: &Topology) -> Result<Arc<Configure
     }
 
     let configured = Arc::new(topology::configure(topology, metadata_hash, draft.at.image)?);
-    draft.soft().configured = Some(Arc::clone(&configured));
+    draft.soft_state().configured = Some(Arc::clone(&configured));
     Ok(configured)
 }
 
@@ -332,7 +338,7 @@ fn raise_epoch(draft: &mut Draft<'_>, epoch: Epoch) {
 /// assignment is delayed.
 fn update_target_assignment(draft: &mut Draft<'_>, configured: &ConfiguredTopology) -> Option<Status> {
     let group = &draft.group;
-    if group.soft.delayed_until.is_some_and(|until| draft.at.now < until) {
+    if group.soft_state.delayed_until.is_some_and(|until| draft.at.now < until) {
         return Some(
             StatusCode::AssignmentDelayed.with("Assignment delayed due to the configured initial rebalance delay."),
         );
@@ -355,7 +361,7 @@ fn update_target_assignment(draft: &mut Draft<'_>, configured: &ConfiguredTopolo
     let members = group.members.iter().map(|(id, member)| MemberSpec {
         process_id: &member.process_id,
         current: group.current.get(id).map(|current| &**current),
-        offsets: group.soft.task_offsets.get(id).map_or(&[][..], |reported| &reported.offsets[..]),
+        offsets: group.soft_state.task_offsets.get(id).map_or(&[][..], |reported| &reported.offsets[..]),
     });
     let standbys = group.epoch.last_assignment_configs.iter().flatten().find(|it| &*it.key == STANDBY_REPLICAS);
     let standbys = standbys.and_then(|config| config.value.parse().ok()).unwrap_or(0);
@@ -371,7 +377,9 @@ fn reconcile(draft: &mut Draft<'_>, request: &StreamsGroupHeartbeatRequest) -> R
 
     // A client that has never heard of a task would not acknowledge its revocation. So it must confirm its tasks first,
     // within its rebalance timeout.
-    if next.state == UNREVOKED_TASKS && request.active_tasks.is_none() && draft.group.soft.unconfirmed.contains_key(id)
+    if next.state == UNREVOKED_TASKS
+        && request.active_tasks.is_none()
+        && draft.group.soft_state.unconfirmed.contains_key(id)
     {
         let deadline = draft.group.members.get(id).map(|member| draft.at.now + i64::from(member.rebalance_timeout_ms));
         draft.update_timers(id, |timers| timers.revocation = timers.revocation.or(deadline));
@@ -391,13 +399,13 @@ fn must_send_tasks(
     after: &Current,
 ) -> bool {
     let (id, has_changed) = (&request.member_id, !has_same_tasks(before, after));
-    let was_unconfirmed = draft.group.soft.unconfirmed.contains_key(id);
+    let was_unconfirmed = draft.group.soft_state.unconfirmed.contains_key(id);
     if request.member_epoch != JOIN_EPOCH && reports_its_tasks(after, request) {
         if was_unconfirmed {
-            draft.soft().unconfirmed.remove(id);
+            draft.soft_state().unconfirmed.remove(id);
         }
     } else if has_changed && before.member_epoch == after.member_epoch {
-        draft.soft().unconfirmed.insert(Arc::clone(id), ());
+        draft.soft_state().unconfirmed.insert(Arc::clone(id), ());
     }
     // A client reports its tasks when it joins, and after each failed request.
     request.active_tasks.is_some() || has_changed || was_unconfirmed
@@ -411,13 +419,13 @@ fn update_revocation_timeout(draft: &mut Draft<'_>, id: &Arc<str>) {
 
 fn note_shutdown(draft: &mut Draft<'_>, request: &StreamsGroupHeartbeatRequest) {
     if request.shutdown_application {
-        draft.soft().shutdown_by.get_or_insert_with(|| Arc::clone(&request.member_id));
+        draft.soft_state().shutdown_by.get_or_insert_with(|| Arc::clone(&request.member_id));
     }
 }
 
 fn leave(
     shard: &GroupShard,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     request: &StreamsGroupHeartbeatRequest,
 ) -> Result<Outcome<GroupShard>, GroupError> {
     let mut draft = Draft::existing(shard, &request.group_id, at)?;
@@ -442,14 +450,14 @@ pub(in crate::group) fn fence(
 ) -> Outcome<GroupShard> {
     for id in members {
         draft.remove(id);
-        draft.soft().forget(id);
+        draft.soft_state().forget(id);
         let epoch = Epoch::clone(&draft.group.epoch);
         raise_epoch(&mut draft, epoch);
     }
     let epoch = draft.group.epoch.epoch;
     draft.set_assigned_if_empty(epoch);
     if draft.group.is_empty() {
-        draft.soft().shutdown_by = None;
+        draft.soft_state().shutdown_by = None;
     }
     draft.finish(reply)
 }

@@ -35,7 +35,7 @@ pub(super) fn admit(draft: &mut Draft<'_>, request: &StreamsGroupHeartbeatReques
         let metadata = draft.group.members.get(&owner).cloned();
         let target = draft.group.targets.get(&owner).cloned().unwrap_or_default();
         draft.remove(&owner);
-        draft.soft().forget(&owner);
+        draft.soft_state().forget(&owner);
 
         // The copies must fit into one batch. With more tasks, the member joins as a new one.
         let held = current.active_tasks.iter().chain(&current.standby_tasks).map(|it| it.partitions.len());

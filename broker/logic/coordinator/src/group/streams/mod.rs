@@ -43,7 +43,7 @@ const TASKS_IN_ONE_BATCH: i32 = 20_000;
 
 /// The state of a streams group that has no record.
 #[derive(Clone, Debug, Default)]
-pub struct Soft {
+pub struct SoftState {
     configured: Option<Arc<ConfiguredTopology>>,
     /// The end of `streams.initial.rebalance.delay.ms`.
     delayed_until: Option<Millis>,
@@ -58,7 +58,7 @@ pub struct Soft {
     task_offsets: WeighedSmallMap<TaskOffsets>,
 }
 
-impl Soft {
+impl SoftState {
     /// Forgets a member that is gone.
     fn forget(&mut self, member: &str) {
         self.unconfirmed.remove(member);
@@ -67,13 +67,13 @@ impl Soft {
 }
 
 impl Kind for Streams {
-    type Soft = Soft;
+    type SoftState = SoftState;
 
     fn record(group: Arc<str>, entry: Entry<Self>) -> GroupRecord {
         GroupRecord::Streams { group, entry }
     }
 
-    fn soft_weight(soft: &Soft) -> usize {
+    fn soft_weight(soft: &SoftState) -> usize {
         soft.task_offsets.weight()
     }
 }
@@ -97,7 +97,7 @@ impl Draftable for StreamsGroup {
 impl StreamsGroup {
     /// The next timeout of a member, or the end of the initial delay.
     pub(super) fn deadline(&self) -> Option<Millis> {
-        self.timers.deadline().into_iter().chain(self.soft.delayed_until).min()
+        self.timers.deadline().into_iter().chain(self.soft_state.delayed_until).min()
     }
 
     pub(super) fn state_name(&self) -> &'static str {

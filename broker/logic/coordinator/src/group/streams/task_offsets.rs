@@ -38,14 +38,14 @@ pub(super) fn update(draft: &mut Draft<'_>, request: &StreamsGroupHeartbeatReque
     }
 
     let (id, weight_before) = (&request.member_id, draft.name.len() + draft.group.weight());
-    let known = draft.soft().task_offsets.remove(id).unwrap_or_default();
+    let known = draft.soft_state().task_offsets.remove(id).unwrap_or_default();
     let reported = TaskOffsets {
         offsets: offsets.unwrap_or(known.offsets),
         end_offsets: end_offsets.unwrap_or(known.end_offsets),
     };
     let weight_after = draft.name.len() + draft.group.weight() + id.len() + reported.weight();
     if fits(weight_before, weight_after, draft.at.memory_available) {
-        draft.soft().task_offsets.insert(Arc::clone(id), reported);
+        draft.soft_state().task_offsets.insert(Arc::clone(id), reported);
     }
     Ok(())
 }

@@ -15,13 +15,13 @@ use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer::draft::Draft;
 use crate::group::consumer::member::MemberState;
 use crate::group::timers::Timers;
-use crate::group::{At, GroupShard, GroupSoft};
+use crate::group::{GroupMoment, GroupShard, GroupSoft};
 use crate::shard::Outcome;
 
 /// Extends the member's session, and tells the member whether it must rejoin.
 pub(in crate::group) fn heartbeat(
     group: &ConsumerGroup,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     request: &HeartbeatRequest,
 ) -> Outcome<GroupShard> {
     let instance_id = request.group_instance_id.as_deref();
@@ -29,7 +29,7 @@ pub(in crate::group) fn heartbeat(
         Ok(caller) => caller,
         Err(error) => return Outcome::reply(heartbeat_reply(Some(error))),
     };
-    if !group.soft.wants_refresh && group.assignment_epoch >= group.epoch {
+    if !group.soft_state.wants_refresh && group.assignment_epoch >= group.epoch {
         return caller.extend_session(at, &request.group_id);
     }
 
@@ -45,9 +45,9 @@ pub(in crate::group) fn heartbeat(
 }
 
 impl ClassicCaller<'_> {
-    fn extend_session(&self, at: At<'_>, group_id: &str) -> Outcome<GroupShard> {
+    fn extend_session(&self, at: GroupMoment<'_>, group_id: &str) -> Outcome<GroupShard> {
         let must_join = self.must_rejoin();
-        let has_join_timer = self.group.soft.timers.get(self.id).is_some_and(|timers| timers.join.is_some());
+        let has_join_timer = self.group.soft_state.timers.get(self.id).is_some_and(|timers| timers.join.is_some());
         let soft = if must_join && !has_join_timer {
             let (session, join) = (Some(self.session_ends(at)), Some(self.join_ends(at)));
             self.update_timers(group_id, |timers| *timers = Timers { session, join, ..*timers })

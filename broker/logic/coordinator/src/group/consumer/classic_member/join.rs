@@ -22,13 +22,13 @@ use crate::group::consumer_protocol::{CONSUMER, subscription};
 use crate::group::record::{ClassicMemberMetadata, ConsumerGroupMemberMetadataValue};
 use crate::group::request::GroupReply;
 use crate::group::settings::MigrationPolicy;
-use crate::group::text::{to_arc, wire};
-use crate::group::{At, GroupShard};
+use crate::group::text::{to_arc, to_str_bytes};
+use crate::group::{GroupMoment, GroupShard};
 use crate::shard::{Client, Millis, Outcome, Ticket};
 
 pub(in crate::group) fn join(
     group: &ConsumerGroup,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     ticket: Ticket,
     client: &Client,
     request: &JoinGroupRequest,
@@ -49,7 +49,7 @@ pub(in crate::group) fn join(
 
 fn check_join(
     group: &ConsumerGroup,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     id: &Arc<str>,
     request: &JoinGroupRequest,
 ) -> Result<(), ResponseError> {
@@ -76,7 +76,7 @@ fn is_supported_by_all(group: &ConsumerGroup, protocol: &str) -> bool {
 /// Adds or updates the member, and reconciles it one step towards the target assignment.
 fn join_member(
     group: &ConsumerGroup,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     id: &Arc<str>,
     client: &Client,
     request: &JoinGroupRequest,
@@ -104,7 +104,7 @@ fn join_member(
     let timers = (metadata.rebalance_timeout_ms, request.session_timeout_ms);
     let protocol_name = request.protocols.first().map(|protocol| protocol.name.clone());
     let change = draft.subscribe(client, id, metadata.into()).map_err(|error| error.code())?;
-    if change.any() || draft.group.soft.wants_refresh {
+    if change.any() || draft.group.soft_state.wants_refresh {
         draft.refresh_metadata(change.any());
     }
 
@@ -119,9 +119,9 @@ fn join_member(
     }
 
     let response = JoinGroupResponse::default()
-        .with_member_id(wire(id))
+        .with_member_id(to_str_bytes(id))
         .with_generation_id(draft.group.member(id).map_or(0, |member| member.epoch))
-        .with_protocol_type(Some(wire(CONSUMER)))
+        .with_protocol_type(Some(to_str_bytes(CONSUMER)))
         .with_protocol_name(protocol_name);
     let reply = Some(GroupReply::JoinGroup(response));
     if is_last_consumer {
@@ -167,7 +167,7 @@ fn new_metadata(
 }
 
 /// The partitions that the member reports as owned. With an eager protocol, it has revoked all of them before it joins.
-fn owned_partitions(subscription: &ConsumerProtocolSubscription, at: At<'_>) -> Vec<TopicPartitions> {
+fn owned_partitions(subscription: &ConsumerProtocolSubscription, at: GroupMoment<'_>) -> Vec<TopicPartitions> {
     let topics = subscription.owned_partitions.iter().filter_map(|owned| {
         let topic = at.image.topics.by_name(&owned.topic)?;
         Some(TopicPartitions::default().with_topic_id(topic.id).with_partitions(owned.partitions.clone()))

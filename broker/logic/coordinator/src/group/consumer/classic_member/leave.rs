@@ -13,12 +13,12 @@ use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer::draft::Draft;
 use crate::group::consumer::fence::fence;
 use crate::group::request::GroupReply;
-use crate::group::{At, GroupShard};
+use crate::group::{GroupMoment, GroupShard};
 use crate::shard::{Client, Outcome};
 
 pub(in crate::group) fn leave(
     group: &ConsumerGroup,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     client: &Client,
     request: &LeaveGroupRequest,
 ) -> Outcome<GroupShard> {

@@ -30,7 +30,7 @@ use super::heartbeat::check_static_member;
 use super::member::Member;
 use crate::group::record::ClassicMemberMetadata;
 use crate::group::timers::Timers;
-use crate::group::{At, Group, GroupSoft};
+use crate::group::{Group, GroupMoment, GroupSoft};
 use crate::shard::Millis;
 
 pub(in crate::group) use heartbeat::heartbeat;
@@ -67,19 +67,19 @@ impl<'a> ClassicCaller<'a> {
         self.classic.supported_protocols.first()
     }
 
-    fn session_ends(&self, at: At<'_>) -> Millis {
+    fn session_ends(&self, at: GroupMoment<'_>) -> Millis {
         at.now + Millis::from(self.classic.session_timeout_ms)
     }
 
     /// Returns the soft change that updates the member's timers.
     fn update_timers(&self, group_id: &str, update: impl FnOnce(&mut Timers)) -> GroupSoft {
         let mut group = self.group.clone();
-        group.soft.timers.update(self.id, update);
+        group.soft_state.timers.update(self.id, update);
         GroupSoft::Put(group_id.into(), Group::Consumer(Arc::new(group)))
     }
 
     /// The deadline for a rejoin that is requested now.
-    fn join_ends(&self, at: At<'_>) -> Millis {
+    fn join_ends(&self, at: GroupMoment<'_>) -> Millis {
         at.now + Millis::from(self.member.metadata.rebalance_timeout_ms)
     }
 }

@@ -11,12 +11,12 @@ use crate::group::consumer::migration::to_consumer_protocol;
 use crate::group::consumer_protocol::CONSUMER;
 use crate::group::request::GroupReply;
 use crate::group::timers::Timers;
-use crate::group::{At, GroupShard};
+use crate::group::{GroupMoment, GroupShard};
 use crate::shard::{Client, Outcome};
 
 pub(in crate::group) fn sync(
     group: &ConsumerGroup,
-    at: At<'_>,
+    at: GroupMoment<'_>,
     client: &Client,
     request: &SyncGroupRequest,
 ) -> Outcome<GroupShard> {

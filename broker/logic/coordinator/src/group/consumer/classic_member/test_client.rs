@@ -16,7 +16,7 @@ use super::super::test_client::Groups;
 use crate::group::consumer_protocol::{assignment, assignment_bytes, subscribed_topics, subscription};
 use crate::group::request::GroupRequest;
 use crate::group::test_support::Member;
-use crate::group::text::wire;
+use crate::group::text::to_str_bytes;
 use crate::shard::Ticket;
 
 pub(super) const UNKNOWN_MEMBER_ID: i16 = 25;
@@ -194,10 +194,10 @@ pub(in crate::group::consumer) fn subscription_bytes(
     owned: &BTreeSet<(String, i32)>,
 ) -> Bytes {
     let owned = owned.iter().map(|(topic, partition)| {
-        OwnedPartition::default().with_topic(TopicName(wire(topic))).with_partitions(vec![*partition])
+        OwnedPartition::default().with_topic(TopicName(to_str_bytes(topic))).with_partitions(vec![*partition])
     });
     let subscription = ConsumerProtocolSubscription::default()
-        .with_topics(topics.iter().map(|topic| wire(topic.as_ref())).collect())
+        .with_topics(topics.iter().map(|topic| to_str_bytes(topic.as_ref())).collect())
         .with_user_data(None)
         .with_owned_partitions(owned.collect());
     let mut bytes = BytesMut::new();

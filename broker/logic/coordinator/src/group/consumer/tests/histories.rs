@@ -17,7 +17,7 @@ use crate::group::consumer_protocol::assignment;
 use crate::group::membership::Committer;
 use crate::group::test_support::Member;
 use crate::group::test_support::topic_id;
-use crate::group::text::wire;
+use crate::group::text::to_str_bytes;
 
 /// In these steps of these histories, a new pattern matches no topic. Kafka 4.4.0 keeps its epoch there, which is the bug
 /// KAFKA-21409, so the comparison ends.
@@ -84,11 +84,11 @@ fn join(groups: &mut Groups, id: &str, names: &str, owned: &str) -> String {
     let owned = list(owned).unwrap_or_default().into_iter().map(|partition| {
         let (topic, index) = partition.split_once('-').expect("topic-partition");
         OwnedPartition::default()
-            .with_topic(TopicName(wire(topic)))
+            .with_topic(TopicName(to_str_bytes(topic)))
             .with_partitions(vec![index.parse().expect("a partition")])
     });
     let subscription = ConsumerProtocolSubscription::default()
-        .with_topics(list(names).unwrap_or_default().into_iter().map(wire).collect())
+        .with_topics(list(names).unwrap_or_default().into_iter().map(to_str_bytes).collect())
         .with_user_data(None)
         .with_owned_partitions(owned.collect());
     let mut metadata = BytesMut::from(&[0, 1][..]);

@@ -12,7 +12,7 @@ use super::super::test_client::{Consumer, Groups};
 use crate::group::request::GroupRequest;
 use crate::group::settings::GroupSettings;
 use crate::group::test_support::Member;
-use crate::group::text::wire;
+use crate::group::text::to_str_bytes;
 use crate::shard::Shard as _;
 use crate::test_support::client;
 
@@ -70,7 +70,7 @@ fn measure(protocol: Protocol, members: usize, topics: usize, partitions: i32) -
             Protocol::Consumer => {
                 let mut all: Vec<_> = (0..members).map(|id| Consumer::new(&format!("{id:022}"), &topics)).collect();
                 for member in (0..members).cycle().take(4 * members) {
-                    let response = groups.beat(all[member].full_request().with_group_id(GroupId(wire(&name))));
+                    let response = groups.beat(all[member].full_request().with_group_id(GroupId(to_str_bytes(&name))));
                     all[member].obey(&response);
                 }
             }
@@ -88,10 +88,12 @@ fn measure(protocol: Protocol, members: usize, topics: usize, partitions: i32) -
 fn commit(groups: &mut Groups, group: &str, topics: &[&str], partitions: i32) {
     let entries = || (0..partitions).map(|index| OffsetCommitRequestPartition::default().with_partition_index(index));
     let topic = |name: &&str| {
-        OffsetCommitRequestTopic::default().with_name(TopicName(wire(name))).with_partitions(entries().collect())
+        OffsetCommitRequestTopic::default()
+            .with_name(TopicName(to_str_bytes(name)))
+            .with_partitions(entries().collect())
     };
     let request = OffsetCommitRequest::default()
-        .with_group_id(GroupId(wire(group)))
+        .with_group_id(GroupId(to_str_bytes(group)))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(topics.iter().map(topic).collect());
     groups.call(GroupRequest::OffsetCommit { client: client("client", 8), request, commit_timestamps: Vec::new() });

@@ -39,7 +39,7 @@ fn only_the_groups_that_read_a_topic_are_visited_for_it() {
     let mut groups = groups(&[("a", 1)]);
     for index in 0..30 {
         let request = Consumer::new("1", &["a", &format!("b{index}")]).full_request();
-        groups.beat(request.with_group_id(crate::group::text::wire(&format!("group-{index}")).into()));
+        groups.beat(request.with_group_id(crate::group::text::to_str_bytes(&format!("group-{index}")).into()));
     }
     let visited = ["a", "b", "b1", "c"].map(|topic| groups.shard.readers.of(topic).count());
     assert_eq!(visited, [30, 0, 1, 0]);

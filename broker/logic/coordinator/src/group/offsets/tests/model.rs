@@ -111,7 +111,7 @@ impl Model {
                 let mut request = commit_request(GROUPS[group], TOPICS[topic], partition, offset);
                 request.topics[0].topic_id = Uuid::from_u128(self.topic_ids[topic]);
                 if group == 2 {
-                    request.member_id = wire(&self.member.id);
+                    request.member_id = to_str_bytes(&self.member.id);
                     request.generation_id_or_member_epoch = self.member.generation - generation_ago;
                 }
                 let error = self.groups.commit(9, request);
@@ -127,7 +127,7 @@ impl Model {
                 let producer = ProducerIdAndEpoch { producer_id, producer_epoch: 0 };
                 let mut request = transactional_request(producer, GROUPS[group], -1, TOPICS[topic], partition, offset);
                 if group == 2 {
-                    request.member_id = wire(&self.member.id);
+                    request.member_id = to_str_bytes(&self.member.id);
                     request.generation_id_or_member_epoch = self.member.generation;
                 }
                 if self.groups.commit_in_transaction_of(request) == 0 {

@@ -17,7 +17,7 @@ use crate::group::modern::{JOIN_EPOCH, LEAVE_EPOCH};
 use crate::group::request::{GroupReply, GroupRequest, Initialization, ShareStateRequest, ShareStateStep};
 use crate::group::settings::GroupSettings;
 use crate::group::test_support::{Groups, partition};
-use crate::group::text::wire;
+use crate::group::text::to_str_bytes;
 use crate::model::{Disconnected, Network, Schedule, enumerate, sample};
 use crate::shard::Millis;
 use crate::test_support::client;
@@ -79,7 +79,7 @@ impl JavaConsumer {
         let is_new = self.sent_topics.replace(topics.clone()).as_ref() != Some(topics);
         let mut request = self.beliefs.request();
         if is_new {
-            request.subscribed_topic_names = Some(topics.iter().map(|topic| TopicName(wire(topic))).collect());
+            request.subscribed_topic_names = Some(topics.iter().map(|topic| TopicName(to_str_bytes(topic))).collect());
         }
         GroupRequest::ShareGroupHeartbeat { client: client("client", 1), request }
     }

@@ -22,7 +22,7 @@ use crate::group::kafka_replay::KafkaReplay;
 use crate::group::request::{GroupReply, GroupRequest};
 use crate::group::settings::GroupSettings;
 use crate::group::test_support::{Groups, LATE_MEMBERS, Member, at_once, check_fencing_of_many};
-use crate::group::text::wire;
+use crate::group::text::to_str_bytes;
 use crate::test_support::{LogEntry, client};
 
 /// What a stream thread remembers. It runs what it was last told.
@@ -135,11 +135,11 @@ fn settle(groups: &mut Groups, threads: &mut [Thread]) {
 
 /// The error codes of a plain and of a transactional commit for a partition of "in".
 fn commit(groups: &mut Groups, member: &str, epoch: i32, index: i32) -> (i16, i16) {
-    let (group, name) = (GroupId(wire("group")), TopicName(wire("in")));
+    let (group, name) = (GroupId(to_str_bytes("group")), TopicName(to_str_bytes("in")));
     let partitions = vec![OffsetCommitRequestPartition::default().with_partition_index(index)];
     let request = OffsetCommitRequest::default()
         .with_group_id(group.clone())
-        .with_member_id(wire(member))
+        .with_member_id(to_str_bytes(member))
         .with_generation_id_or_member_epoch(epoch)
         .with_topics(vec![OffsetCommitRequestTopic::default().with_name(name.clone()).with_partitions(partitions)]);
     let plain =
@@ -148,7 +148,7 @@ fn commit(groups: &mut Groups, member: &str, epoch: i32, index: i32) -> (i16, i1
     let partitions = vec![TxnOffsetCommitRequestPartition::default().with_partition_index(index)];
     let request = TxnOffsetCommitRequest::default()
         .with_group_id(group)
-        .with_member_id(wire(member))
+        .with_member_id(to_str_bytes(member))
         .with_generation_id_or_member_epoch(epoch)
         .with_topics(vec![TxnOffsetCommitRequestTopic::default().with_name(name).with_partitions(partitions)]);
     let transactional = groups.call(GroupRequest::TxnOffsetCommit { client: client("client", 5), request });
@@ -292,11 +292,11 @@ fn kafka_loads_the_compacted_log_of_a_group_that_returns_to_the_consumer_protoco
     fn visit_as_consumer(groups: &mut Groups, id: &str) {
         for epoch in [0, -1] {
             let request = ConsumerGroupHeartbeatRequest::default()
-                .with_group_id(GroupId(wire("group")))
-                .with_member_id(wire(id))
+                .with_group_id(GroupId(to_str_bytes("group")))
+                .with_member_id(to_str_bytes(id))
                 .with_member_epoch(epoch)
                 .with_rebalance_timeout_ms(1)
-                .with_subscribed_topic_names(Some(vec![TopicName(wire("in"))]))
+                .with_subscribed_topic_names(Some(vec![TopicName(to_str_bytes("in"))]))
                 .with_topic_partitions(Some(Vec::new()));
             groups.call(GroupRequest::ConsumerGroupHeartbeat { client: client("client", 1), request });
             assert_eq!(groups.shard.groups["group"].type_name(), "consumer");
