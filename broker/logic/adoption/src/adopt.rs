@@ -41,7 +41,7 @@ pub fn image(log: &KraftLog) -> Result<MetadataImage, Vec<Blocker>> {
             // A Milena that had joined registered under Kafka's rules, as any other broker.
             broker.features.retain(|feature| !feature.name.starts_with(OWN_FEATURES));
             if !broker.fenced {
-                await_successor(broker);
+                prepare_for_successor(broker);
             }
         }
         normalize_kafka_record(record, kafka.features.metadata_version())
@@ -65,7 +65,7 @@ fn supported(name: &str) -> Option<RangeInclusive<i16>> {
 /// Marks a Kafka broker that was running as shutting down. It is then not elected, and its successor need not wait for
 /// its session to expire. The successor runs this release and reports its logs, so after a crash the replica with the
 /// best log leads.
-fn await_successor(broker: &mut RegisterBrokerRecord) {
+fn prepare_for_successor(broker: &mut RegisterBrokerRecord) {
     broker.in_controlled_shutdown = true;
     let own = registered_features().filter(|(name, ..)| name.starts_with(OWN_FEATURES));
     broker.features.extend(own.map(|&(name, min_supported_version, max_supported_version)| BrokerFeature {
