@@ -32,7 +32,7 @@ pub enum Reason {
     TornTail,
     /// The operator has named them in a command.
     Command,
-    /// The committed tier has them.
+    /// They are uploaded to remote storage, and the controller has recorded the upload.
     Tiered,
     /// They are a copy that has never replaced its log.
     SpareCopy,

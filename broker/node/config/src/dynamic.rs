@@ -301,7 +301,7 @@ const PER_LISTENER_ONLY: [&str; 10] = [
     "ssl.keystore.certificate.chain",
 ];
 
-/// Listener keys that may carry the prefix in the default of all brokers (`CLUSTER_LEVEL_LISTENER_CONFIGS`).
+/// The only keys that may have a listener prefix in the cluster-wide default config (`CLUSTER_LEVEL_LISTENER_CONFIGS`).
 const CLUSTER_LEVEL_LISTENER: [&str; 4] =
     ["max.connections", "num.network.threads", "max.connection.creation.rate", "ssl.max.net.write.buffer.bytes"];
 
