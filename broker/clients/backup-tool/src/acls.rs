@@ -44,7 +44,7 @@ pub(crate) async fn describe(client: &mut Client) -> Result<Vec<Acl>, Error> {
 
 /// Whether the cluster has no authorizer.
 pub(crate) fn is_disabled(error: &Error) -> bool {
-    error.is(ResponseError::SecurityDisabled.code())
+    error.is(ResponseError::SecurityDisabled)
 }
 
 pub(crate) fn denies_group(acl: &Acl) -> bool {

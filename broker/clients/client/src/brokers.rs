@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
-use crate::client::{Client, Error, Node, To, check, error::code};
+use crate::client::{Client, Error, Node, ResponseError, To, check};
 
 /// The running nodes, by id.
 pub async fn alive(client: &mut Client) -> Result<BTreeMap<i32, Node>, Error> {
@@ -59,7 +59,8 @@ pub async fn remove_voter(client: &mut Client, id: i32, directory_id: Uuid) -> R
 /// The running brokers that lack the listener of this Metadata request. They are in-sync replicas, but not in the list of brokers.
 pub fn without_listener(metadata: &MetadataResponse) -> BTreeSet<i32> {
     let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
-    let led = partitions.filter(|entry| entry.leader_id.0 >= 0 || entry.error_code == code::LISTENER_NOT_FOUND);
+    let led =
+        partitions.filter(|entry| entry.leader_id.0 >= 0 || entry.error_code == ResponseError::ListenerNotFound.code());
     let in_sync: BTreeSet<i32> = led.flat_map(|entry| &entry.isr_nodes).map(|id| id.0).collect();
     &in_sync - &metadata.brokers.iter().map(|broker| broker.node_id.0).collect()
 }

@@ -16,7 +16,7 @@ use kafka_protocol::{
 };
 use milena_protocol::guard;
 
-use crate::client::{Client, Coordinated, Error, To, TopicPartition, by_topic, check, error::code, text, topic_name};
+use crate::client::{Client, Coordinated, Error, ResponseError, To, TopicPartition, by_topic, check, text, topic_name};
 
 /// Types of groups, as tools show them.
 pub const GROUP_TYPES: [&str; 4] = ["Classic", "Consumer", "Share", "Streams"];
@@ -118,7 +118,9 @@ pub struct Member {
 pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
     match describe_new(client, coordinator, id).await {
-        Err(error) if error.is(code::GROUP_ID_NOT_FOUND) || error.class.ends_with("UnsupportedVersionException") => {
+        Err(error)
+            if error.is(ResponseError::GroupIdNotFound) || error.class.ends_with("UnsupportedVersionException") =>
+        {
             describe_classic(client, coordinator, id).await
         }
         group => group,
@@ -128,7 +130,7 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
 async fn describe_new(client: &mut Client, coordinator: i32, id: &str) -> Result<Group, Error> {
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![text(id).into()]);
     let response = client.call(To::Node(coordinator), |_| request).await?;
-    let entry = response.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
+    let entry = response.groups.into_iter().next().ok_or_else(|| Error::new(ResponseError::GroupIdNotFound, None))?;
     check(entry.error_code, entry.error_message.as_ref())?;
     let partitions = |assignment: &Assignment| {
         let topics = assignment.topic_partitions.iter();
@@ -160,7 +162,7 @@ async fn describe_new(client: &mut Client, coordinator: i32, id: &str) -> Result
 async fn describe_classic(client: &mut Client, coordinator: i32, id: &str) -> Result<Group, Error> {
     let request = DescribeGroupsRequest::default().with_groups(vec![text(id).into()]);
     let response = client.call(To::Node(coordinator), |_| request).await?;
-    let entry = response.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
+    let entry = response.groups.into_iter().next().ok_or_else(|| Error::new(ResponseError::GroupIdNotFound, None))?;
     check(entry.error_code, entry.error_message.as_ref())?;
     let protocol = &*entry.protocol_type;
     if !["", "consumer"].contains(&protocol) {

@@ -146,7 +146,7 @@ fn report_of(broker: i32, reply: Result<Option<bytes::Bytes>, Error>) -> Result<
         None => {}
         Some(ResponseError::UnsupportedVersion) => return Err(NotHeld::Unsupported),
         Some(ResponseError::TransactionalIdAuthorizationFailed) => return Err(NotHeld::Denied),
-        Some(error) => return Err(failed(&Error::new(error.code(), None).message)),
+        Some(error) => return Err(failed(&Error::new(error, None).message)),
     }
 
     match Response::decode(body).ok_or_else(unreadable)? {

@@ -33,7 +33,7 @@ pub mod transactions;
 pub mod verification;
 
 pub use client::{
-    Address, Client, Cluster, Coordinated, Error, Leader, ListedOffset, Node, Servers, Settings, To, Topic,
-    TopicPartition, Topics, addresses, by_topic, check, error, leader, text, timestamp, topic_name,
+    Address, Client, Cluster, Coordinated, Error, Leader, ListedOffset, Node, ResponseError, Servers, Settings, To,
+    Topic, TopicPartition, Topics, addresses, by_topic, check, leader, text, timestamp, topic_name,
 };
 pub use group_kind::GroupKind;

@@ -91,7 +91,7 @@ fn decode(body: Bytes) -> Result<Response, Error> {
     let (code, rest) = body.split_first_chunk().ok_or_else(|| unreadable("it is empty".to_owned()))?;
     match i16::from_be_bytes(*code) {
         0 => serde_json::from_slice(rest).map_err(|error| unreadable(error.to_string())),
-        code => Err(Error::new(code, std::str::from_utf8(rest).ok().filter(|message| !message.is_empty()))),
+        code => Err(Error::of_code(code, std::str::from_utf8(rest).ok().filter(|message| !message.is_empty()))),
     }
 }
 
@@ -156,6 +156,8 @@ fn merge_partition(views: Vec<Partition>) -> Option<Partition> {
 
 #[cfg(test)]
 mod tests {
+    use kafka_protocol::ResponseError;
+
     use super::*;
 
     /// A broker's view of one topic, with the end of each partition that it leads.
@@ -181,8 +183,14 @@ mod tests {
 
     #[test]
     fn an_error_has_the_message_of_the_broker() {
-        assert_eq!(decode(Bytes::from_static(b"\0\x2ano such mirror")), Err(Error::new(42, Some("no such mirror"))));
-        assert_eq!(decode(Bytes::from_static(b"\0\x1f")), Err(Error::new(31, None)));
+        assert_eq!(
+            decode(Bytes::from_static(b"\0\x2ano such mirror")),
+            Err(Error::new(ResponseError::InvalidRequest, Some("no such mirror")))
+        );
+        assert_eq!(
+            decode(Bytes::from_static(b"\0\x1f")),
+            Err(Error::new(ResponseError::ClusterAuthorizationFailed, None))
+        );
         assert_eq!(decode(Bytes::from_static(b"\0\0{}")), Ok(Response::default()));
         assert!(decode(Bytes::from_static(b"\0")).is_err());
     }

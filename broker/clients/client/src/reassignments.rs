@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
     metadata_response::MetadataResponsePartition,
 };
 
-use crate::client::{Client, Error, To, TopicPartition, by_topic, check, error::code, topic_name};
+use crate::client::{Client, Error, ResponseError, To, TopicPartition, by_topic, check, topic_name};
 
 /// The replicas of partitions, the preferred leader first.
 pub type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
@@ -73,7 +73,7 @@ async fn describe(
     let described = client.operation("describeTopics", async |client| {
         let mut assignment = Assignment::new();
         let topics = client.metadata(Some(&names)).await?.topics.into_iter();
-        for topic in topics.filter(|topic| topic.error_code != code::UNKNOWN_TOPIC_OR_PARTITION) {
+        for topic in topics.filter(|topic| topic.error_code != ResponseError::UnknownTopicOrPartition.code()) {
             check(topic.error_code, None)?;
             let name = topic.name.unwrap_or_default();
             for entry in topic.partitions {

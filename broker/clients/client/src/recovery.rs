@@ -34,7 +34,7 @@ impl Client {
             let (code, rest) = response.split_first_chunk().ok_or_else(|| invalid("it is empty".to_owned()))?;
             let code = i16::from_be_bytes(*code);
             if code != 0 {
-                return Err(Error::new(code, std::str::from_utf8(rest).ok().filter(|message| !message.is_empty())));
+                return Err(Error::of_code(code, std::str::from_utf8(rest).ok().filter(|message| !message.is_empty())));
             }
             let response = serde_json::from_slice(rest).map_err(|error| invalid(error.to_string()))?;
             if response != Response::Running {

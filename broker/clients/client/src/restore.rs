@@ -22,7 +22,7 @@ use milena_mirror::restore::{Entry, KEY, Request, Response, Step, check_end, pad
 pub use milena_mirror::restore::{NewTopic, State, Status, Target};
 use tokio::time::sleep;
 
-use crate::client::{Client, Error, OwnRequest, RESTORE_VERSION, To, error::code};
+use crate::client::{Client, Error, OwnRequest, RESTORE_VERSION, ResponseError, To};
 
 /// The name of the operation in timeout errors.
 const OPERATION: &str = "restoreTopic";
@@ -122,7 +122,7 @@ pub async fn finish(client: &mut Client, target: &Target, ends: Vec<i64>) -> Res
         for (index, (log, end)) in logs.iter().zip(&ends).enumerate() {
             check_end(state, log.end, log.end, *end).map_err(|refusal| {
                 let message = format!("Cannot restore {}-{index}: {refusal}.", target.name);
-                Error::new(code::OFFSET_OUT_OF_RANGE, Some(&message))
+                Error::new(ResponseError::OffsetOutOfRange, Some(&message))
             })?;
         }
     }
@@ -184,10 +184,14 @@ async fn attempt(
 ) -> Result<(), Error> {
     let name = target.name.as_str();
     let deleted = || {
-        Error::new(code::UNKNOWN_TOPIC_OR_PARTITION, Some(&format!("The topic {name} was deleted during its restore.")))
+        Error::new(
+            ResponseError::UnknownTopicOrPartition,
+            Some(&format!("The topic {name} was deleted during its restore.")),
+        )
     };
     let topic = client.topics(Some(&[name]), false).await?.remove(name).ok_or_else(deleted)?;
-    let topic = topic.map_err(|error| if error.is(code::UNKNOWN_TOPIC_OR_PARTITION) { deleted() } else { error })?;
+    let topic =
+        topic.map_err(|error| if error.is(ResponseError::UnknownTopicOrPartition) { deleted() } else { error })?;
 
     let nodes = client.cluster().await?.nodes.clone();
     let (mut by_leader, mut failure) = (BTreeMap::<i32, Vec<Entry<'_>>>::new(), None);
@@ -197,7 +201,7 @@ async fn attempt(
             by_leader.entry(leader.node).or_default().push(*entry);
         } else {
             let message = format!("Cannot restore {name}-{}: the partition has no leader.", entry.partition);
-            failure = Some(Error::new(code::LEADER_NOT_AVAILABLE, Some(&message)));
+            failure = Some(Error::new(ResponseError::LeaderNotAvailable, Some(&message)));
         }
     }
 
@@ -248,7 +252,7 @@ fn decode(body: Option<Bytes>) -> Result<Response, Error> {
     let (code, rest) = body.split_first_chunk().ok_or_else(unreadable)?;
     match i16::from_be_bytes(*code) {
         0 => Response::decode(rest).ok_or_else(unreadable),
-        code => Err(Error::new(code, std::str::from_utf8(rest).ok().filter(|message| !message.is_empty()))),
+        code => Err(Error::of_code(code, std::str::from_utf8(rest).ok().filter(|message| !message.is_empty()))),
     }
 }
 

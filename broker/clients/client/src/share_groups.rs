@@ -13,9 +13,7 @@ use kafka_protocol::messages::{
 
 use crate::{
     client::{
-        Client, Coordinated, Error, To, TopicPartition, by_topic, check,
-        error::{check_text, code},
-        text, topic_name,
+        Client, Coordinated, Error, ResponseError, To, TopicPartition, by_topic, check, check_text, text, topic_name,
     },
     groups::{Committed, Epochs, Group, Member},
 };
@@ -34,7 +32,7 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
     let request = ShareGroupDescribeRequest::default().with_group_ids(vec![text(id).into()]);
     let response = client.call(To::Node(coordinator), |_| request).await?;
-    let entry = response.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
+    let entry = response.groups.into_iter().next().ok_or_else(|| Error::new(ResponseError::GroupIdNotFound, None))?;
     check(entry.error_code, entry.error_message.as_ref())?;
 
     let member = |member: &share_group_describe_response::Member| {

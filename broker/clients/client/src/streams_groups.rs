@@ -7,10 +7,7 @@ use milena_protocol::messages::streams_group::{
 };
 
 use crate::{
-    client::{
-        Client, Coordinated, Error, To, TopicPartition,
-        error::{check_text, code},
-    },
+    client::{Client, Coordinated, Error, ResponseError, To, TopicPartition, check_text},
     groups::{Epochs, Group, Member},
 };
 
@@ -43,7 +40,8 @@ async fn send_request(
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
     request.group_ids.push(id.into());
     let response = client.call(To::Node(coordinator), |_| request).await?;
-    let described = response.groups.into_iter().next().ok_or_else(|| Error::new(code::GROUP_ID_NOT_FOUND, None))?;
+    let described =
+        response.groups.into_iter().next().ok_or_else(|| Error::new(ResponseError::GroupIdNotFound, None))?;
     check_text(described.error_code, described.error_message.as_deref())?;
     Ok(StreamsGroup { coordinator, described })
 }

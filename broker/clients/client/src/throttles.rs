@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
 };
 
 use crate::{
-    client::{Client, Error, Servers, To, TopicPartition, by_topic, check, error::code::NOT_CONTROLLER, text},
+    client::{Client, Error, ResponseError, Servers, To, TopicPartition, by_topic, check, text},
     reassignments::{Assignment, Ongoing},
 };
 
@@ -76,7 +76,9 @@ pub enum Resource<'a> {
 /// Sets keys, and deletes those without a value.
 pub async fn alter(client: &mut Client, resource: Resource<'_>, changes: &[(&str, Option<&str>)]) -> Result<(), Error> {
     // Kafka's tool retries only a request that has not reached its node.
-    let at_once = |error: Error| if error.code.is_none_or(|it| it == NOT_CONTROLLER) { error } else { error.at_once() };
+    let at_once = |error: Error| {
+        if error.code.is_none_or(|it| it == ResponseError::NotController) { error } else { error.at_once() }
+    };
     let attempt = async |client: &mut Client| try_to_alter(client, resource, changes).await.map_err(at_once);
     client.operation("incrementalAlterConfigs", attempt).await
 }

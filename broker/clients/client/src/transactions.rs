@@ -8,12 +8,10 @@ use kafka_protocol::messages::{
     describe_transactions_response::TransactionState,
 };
 
-use crate::client::{Client, Coordinated, Error, To, TopicPartition, by_topic, check, text, topic_name};
+use crate::client::{Client, Coordinated, Error, ResponseError, To, TopicPartition, by_topic, check, text, topic_name};
 
 /// How many partitions to pass to one call of [`producers`].
 pub const PARTITIONS_AT_ONCE: usize = 500;
-/// `TRANSACTIONAL_ID_NOT_FOUND`
-const ID_NOT_FOUND: i16 = 105;
 
 /// Which transactions ListTransactions shows.
 #[derive(Debug)]
@@ -54,10 +52,16 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<(i32, Transaction
     let coordinator = client.coordinator(Coordinated::Transaction, id).await?;
     let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
     let mut response = client.call(To::Node(coordinator), |_| request).await?;
-    let state = response.transaction_states.pop().filter(|state| state.error_code != ID_NOT_FOUND);
+    let state = response
+        .transaction_states
+        .pop()
+        .filter(|state| state.error_code != ResponseError::TransactionalIdNotFound.code());
     let state = state.ok_or_else(|| {
         let why = "failed because the ID could not be found";
-        Error::new(ID_NOT_FOUND, Some(&format!("DescribeTransactions request for transactionalId `{id}` {why}")))
+        Error::new(
+            ResponseError::TransactionalIdNotFound,
+            Some(&format!("DescribeTransactions request for transactionalId `{id}` {why}")),
+        )
     })?;
     check(state.error_code, None)?;
     Ok((coordinator, state))
@@ -133,7 +137,7 @@ async fn known(
     {
         match describe(client, &transactional_id).await {
             Ok((_, state)) => known.insert(producer.parse().unwrap_or(-1), partitions(&state)),
-            Err(error) if error.is(ID_NOT_FOUND) => None,
+            Err(error) if error.is(ResponseError::TransactionalIdNotFound) => None,
             Err(error) => return Err(error),
         };
     }

@@ -31,7 +31,7 @@ impl Client {
         let (code, rest) = response.split_first_chunk().ok_or_else(|| invalid("it is empty".to_owned()))?;
         match i16::from_be_bytes(*code) {
             0 => serde_json::from_slice(rest).map_err(|error| invalid(error.to_string())),
-            code => Err(Error::new(code, std::str::from_utf8(rest).ok().filter(|message| !message.is_empty()))),
+            code => Err(Error::of_code(code, std::str::from_utf8(rest).ok().filter(|message| !message.is_empty()))),
         }
     }
 }

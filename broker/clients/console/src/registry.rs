@@ -8,8 +8,7 @@ use std::{
 };
 
 use milena_client::{
-    Error,
-    error::code,
+    Error, ResponseError,
     registry::{Registry, RegistryError, topic_of},
 };
 use milena_sasl::{JvmOptions, oauth::openid::Bearer};
@@ -28,7 +27,6 @@ pub(crate) const READ_TIME: Duration = Duration::from_secs(5);
 const TOPICS_PER_REQUEST: usize = 1000;
 /// A longer subject is not shown.
 const SUBJECT_BYTES_MAX: usize = 1000;
-const INVALID_TOPIC: i16 = 17;
 
 /// The registry in which a console finds schemas.
 #[derive(Debug, Clone)]
@@ -123,11 +121,16 @@ pub(crate) async fn visible<'a>(visit: &Visit<'_>, mut subjects: Vec<&'a str>) -
     let topics: Vec<&str> = topics.into_iter().collect();
 
     // A broker checks the permission before the name.
-    let allowing = [0, code::UNKNOWN_TOPIC_OR_PARTITION, code::LEADER_NOT_AVAILABLE, INVALID_TOPIC];
+    let allowing = [
+        ResponseError::UnknownTopicOrPartition,
+        ResponseError::LeaderNotAvailable,
+        ResponseError::InvalidTopicException,
+    ];
     let mut allowed: BTreeSet<String> = BTreeSet::new();
     for names in topics.chunks(TOPICS_PER_REQUEST) {
         let response = visit.pool().read(async |client| client.metadata(Some(names)).await).await?;
-        let rows = response.topics.iter().filter(|topic| allowing.contains(&topic.error_code));
+        let is_allowed = |code| ResponseError::try_from_code(code).is_none_or(|error| allowing.contains(&error));
+        let rows = response.topics.iter().filter(|topic| is_allowed(topic.error_code));
         allowed.extend(rows.filter_map(|topic| Some(topic.name.as_ref()?.to_string())));
     }
     subjects.retain(|subject| allowed.contains(topic_of(subject)));

@@ -6,17 +6,15 @@ use kafka_protocol::messages::{
     DescribeClusterRequest, DescribeTransactionsRequest, HeartbeatRequest, MetadataRequest,
     metadata_request::MetadataRequestTopic,
 };
-use milena_client::{Client, Error, Settings, To, check, error::code, text, topic_name};
+use milena_client::{Client, Error, ResponseError, Settings, To, check, text, topic_name};
 
 use crate::{
     CLIENT_ID,
     cluster::Application,
-    errors::{GROUP_AUTHORIZATION_FAILED, TOPIC_AUTHORIZATION_FAILED, TRANSACTIONAL_ID_AUTHORIZATION_FAILED},
     kinds,
     report::{Observations, Report, tool, word},
 };
 
-const INVALID_TOPIC: i16 = 17;
 /// Bits of the authorized operations (KIP-430).
 const READ: i32 = 1 << 3;
 const WRITE: i32 = 1 << 4;
@@ -120,11 +118,12 @@ async fn topic_access(client: &mut Client, name: &str) -> Result<TopicAccess, Er
     };
     let response = client.call(To::Any, request).await?;
 
-    let entry = response.topics.first().ok_or_else(|| Error::new(code::UNSUPPORTED_VERSION, None))?;
-    match entry.error_code {
-        TOPIC_AUTHORIZATION_FAILED => Ok(TopicAccess::Hidden),
-        code::UNKNOWN_TOPIC_OR_PARTITION | INVALID_TOPIC => Ok(TopicAccess::Missing),
-        other => check(other, None).map(|()| TopicAccess::Operations(entry.topic_authorized_operations)),
+    let entry = response.topics.first().ok_or_else(|| Error::new(ResponseError::UnsupportedVersion, None))?;
+    match ResponseError::try_from_code(entry.error_code) {
+        None => Ok(TopicAccess::Operations(entry.topic_authorized_operations)),
+        Some(ResponseError::TopicAuthorizationFailed) => Ok(TopicAccess::Hidden),
+        Some(ResponseError::UnknownTopicOrPartition | ResponseError::InvalidTopicException) => Ok(TopicAccess::Missing),
+        Some(other) => Err(Error::new(other, None)),
     }
 }
 
@@ -135,7 +134,7 @@ async fn may_read_group(client: &mut Client, group: &str) -> Result<bool, Error>
         .with_group_id(text(group).into())
         .with_member_id(text(CLIENT_ID))
         .with_generation_id(-1);
-    Ok(client.call(To::Any, |_| request).await?.error_code != GROUP_AUTHORIZATION_FAILED)
+    Ok(client.call(To::Any, |_| request).await?.error_code != ResponseError::GroupAuthorizationFailed.code())
 }
 
 /// Sends DescribeTransactions to any broker, which checks authorization first. InitProducerId would fence the running
@@ -143,7 +142,7 @@ async fn may_read_group(client: &mut Client, group: &str) -> Result<bool, Error>
 async fn may_describe_transactions(client: &mut Client, id: &str) -> Result<bool, Error> {
     let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
     let states = client.call(To::Any, |_| request).await?.transaction_states;
-    Ok(states.iter().all(|state| state.error_code != TRANSACTIONAL_ID_AUTHORIZATION_FAILED))
+    Ok(states.iter().all(|state| state.error_code != ResponseError::TransactionalIdAuthorizationFailed.code()))
 }
 
 fn judge_topic(seen: &mut Observations, principal: &str, topic: &str, access: TopicAccess) {

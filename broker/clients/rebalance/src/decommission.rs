@@ -7,11 +7,9 @@ use std::time::Duration;
 
 use kafka_protocol::messages::describe_quorum_response::ReplicaState;
 use milena_client::{
-    Client, Error, To,
+    Client, Error, ResponseError, To,
     amounts::{counted, size},
-    brokers,
-    error::code::VOTER_NOT_FOUND,
-    quorum,
+    brokers, quorum,
     throttles::{Resource, alter},
 };
 use tokio::time::{Instant, sleep};
@@ -29,8 +27,6 @@ use crate::{
 /// How long the other voters have to show that they are alive.
 const VOTER_TIMEOUT: Duration = Duration::from_secs(5);
 const SETTLING: Duration = Duration::from_secs(10);
-const BROKER_ID_NOT_REGISTERED: i16 = 102;
-const CONTROLLER_ID_NOT_REGISTERED: i16 = 136;
 
 /// The steps that remove a node.
 #[derive(Debug)]
@@ -145,10 +141,10 @@ impl Decommission {
         let unless = |code| move |error: Error| if error.is(code) { Ok(()) } else { Err(error) };
         if let Some(directory_id) = self.vote {
             await_majority(client, self.id).await?;
-            brokers::remove_voter(client, self.id, directory_id).await.or_else(unless(VOTER_NOT_FOUND))?;
+            brokers::remove_voter(client, self.id, directory_id).await.or_else(unless(ResponseError::VoterNotFound))?;
         }
         if self.state.is_some() {
-            brokers::unregister(client, self.id).await.or_else(unless(BROKER_ID_NOT_REGISTERED))?;
+            brokers::unregister(client, self.id).await.or_else(unless(ResponseError::BrokerIdNotRegistered))?;
         }
         if self.vote.is_none() {
             return Ok(None);
@@ -161,7 +157,7 @@ impl Decommission {
 /// Returns a note that says why a controller stays registered. That is not a failure, because the node is no longer a
 /// voter and has no replicas. A cluster below `metadata.version` 33 cannot unregister a controller, so it gets no note.
 fn note_of_controller(id: i32, error: &Error) -> Option<String> {
-    let is_settled = error.is(CONTROLLER_ID_NOT_REGISTERED) || error.is_unsupported_version();
+    let is_settled = error.is(ResponseError::ControllerIdNotRegistered) || error.is_unsupported_version();
     (!is_settled).then(|| {
         format!(
             "Controller {id} is still registered: {error} Once it has stopped, run: \
@@ -281,10 +277,14 @@ mod tests {
     #[test]
     fn a_cluster_that_cannot_unregister_controllers_needs_no_note() {
         let lacking = Error::local("UnsupportedVersionException", "The node does not support UnregisterController");
-        for error in [lacking, Error::new(35, None), Error::new(CONTROLLER_ID_NOT_REGISTERED, None)] {
+        for error in [
+            lacking,
+            Error::new(ResponseError::UnsupportedVersion, None),
+            Error::new(ResponseError::ControllerIdNotRegistered, None),
+        ] {
             assert_eq!(note_of_controller(3, &error), None);
         }
-        assert!(note_of_controller(3, &Error::new(42, None)).unwrap().ends_with("--id 3"));
+        assert!(note_of_controller(3, &Error::new(ResponseError::InvalidRequest, None)).unwrap().ends_with("--id 3"));
     }
 
     #[test]

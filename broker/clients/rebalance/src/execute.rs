@@ -4,8 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use kafka_protocol::messages::ApiKey;
 use milena_client::{
-    Client, Error, TopicPartition,
-    error::code,
+    Client, Error, ResponseError, TopicPartition,
     reassignments::{self, Ongoing},
 };
 use tokio::time::{Instant, sleep};
@@ -30,8 +29,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How long a broker may show the old replicas of a move that has ended.
 const METADATA_LAG_MAX: Duration = Duration::from_secs(10);
 const PREFERRED: i8 = 0;
-const INVALID_REPLICATION_FACTOR: i16 = 38;
-const NO_REASSIGNMENT_IN_PROGRESS: i16 = 85;
 
 /// The progress of a plan. Reassignments that the plan waits for count as moves.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -165,7 +162,7 @@ async fn cancel(client: &mut Client, partitions: &[TopicPartition]) -> Result<()
         for (partition, error) in
             reassignments::alter(client, reassignments::changes(clean.into_iter().map(|it| (it, None)))).await?
         {
-            if !error.is(code::UNKNOWN_TOPIC_OR_PARTITION) && !error.is(NO_REASSIGNMENT_IN_PROGRESS) {
+            if !error.is(ResponseError::UnknownTopicOrPartition) && !error.is(ResponseError::NoReassignmentInProgress) {
                 return Err(refusal(format!(
                     "The controller rejected the cancellation of the move of {partition}: {error}"
                 )));
@@ -249,7 +246,7 @@ async fn start<'a>(
     let request = reassignments::changes(moves.iter().map(|it| (&it.partition, Some(&it.to))))
         .with_allow_replication_factor_change(!client.operation("apiVersions", checks_factor).await?);
     for (partition, error) in reassignments::alter(client, request).await? {
-        if !error.is(code::UNKNOWN_TOPIC_OR_PARTITION) && !error.is(INVALID_REPLICATION_FACTOR) {
+        if !error.is(ResponseError::UnknownTopicOrPartition) && !error.is(ResponseError::InvalidReplicationFactor) {
             return Err(refusal(format!("The controller rejected the move of {partition}: {error}")));
         }
         moves.retain(|it| it.partition != partition);
@@ -266,9 +263,9 @@ async fn elect(client: &mut Client, plan: &Plan) -> Result<Vec<TopicPartition>, 
     for chunk in partitions.chunks(PARTITIONS_MAX) {
         let elect = async |client: &mut Client| reassignments::elect_leaders(client, PREFERRED, Some(chunk)).await;
         for (partition, result) in client.operation("electLeaders", elect).await? {
-            if result
-                .is_err_and(|error| !error.is(code::ELECTION_NOT_NEEDED) && !error.is(code::UNKNOWN_TOPIC_OR_PARTITION))
-            {
+            if result.is_err_and(|error| {
+                !error.is(ResponseError::ElectionNotNeeded) && !error.is(ResponseError::UnknownTopicOrPartition)
+            }) {
                 unelected.push(partition);
             }
         }

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
     ApiKey, DescribeConfigsRequest, MetadataResponse, describe_configs_request::DescribeConfigsResource,
     describe_configs_response::DescribeConfigsResourceResult, describe_log_dirs_response::DescribeLogDirsResult,
 };
-use milena_client::{Client, Error, To, TopicPartition, brokers, check, reassignments, text};
+use milena_client::{Client, Error, ResponseError, To, TopicPartition, brokers, check, reassignments, text};
 
 use crate::{
     layout::{Broker, Layout, Partition, State},
@@ -17,7 +17,6 @@ use crate::{
 };
 
 pub(crate) const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
-const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 
 /// The state of the cluster as the brokers report it.
 pub(crate) struct Survey {
@@ -78,7 +77,12 @@ async fn attempt(
     // The remaining logs belong to topics that are new, deleted or hidden by ACLs.
     let unlisted: BTreeSet<&str> = sizes.keys().map(|name| &*name.topic).collect();
     let entries = client.metadata(Some(&Vec::from_iter(unlisted))).await?.topics;
-    Ok(Survey { layout, has_hidden_topics: entries.iter().any(|entry| entry.error_code == TOPIC_AUTHORIZATION_FAILED) })
+    Ok(Survey {
+        layout,
+        has_hidden_topics: entries
+            .iter()
+            .any(|entry| entry.error_code == ResponseError::TopicAuthorizationFailed.code()),
+    })
 }
 
 /// Marks the brokers that accept no new replicas. Skips a broker whose log dirs or configs this user cannot read.

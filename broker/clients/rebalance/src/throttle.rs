@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource};
 use milena_client::{
-    Client, Error, To,
-    error::code,
+    Client, Error, ResponseError, To,
     reassignments::{self, Assignment, Ongoing},
     text,
     throttles::{self, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS, Resource},
@@ -149,5 +148,5 @@ async fn throttled(client: &mut Client) -> Result<Throttled, Error> {
 }
 
 fn unless_deleted(result: Result<(), Error>) -> Result<(), Error> {
-    result.or_else(|error| if error.is(code::UNKNOWN_TOPIC_OR_PARTITION) { Ok(()) } else { Err(error) })
+    result.or_else(|error| if error.is(ResponseError::UnknownTopicOrPartition) { Ok(()) } else { Err(error) })
 }

@@ -4,7 +4,7 @@ use kafka_protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, create_topics_request::CreatableTopic,
     delete_topics_request::DeleteTopicState,
 };
-use milena_client::{Client, Error, To, check, error::code, topic_name};
+use milena_client::{Client, Error, ResponseError, To, check, topic_name};
 
 /// How long the controller may take for a change.
 pub(crate) const CHANGE_TIMEOUT_MS: i32 = 30_000;
@@ -46,5 +46,5 @@ pub(crate) async fn delete(client: &mut Client, names: &[impl AsRef<str>]) -> Re
 
 /// Kafka's client retries a change only if the controller has moved.
 pub(crate) fn unless_moved(error: Error) -> Error {
-    if error.is(code::NOT_CONTROLLER) { error } else { error.at_once() }
+    if error.is(ResponseError::NotController) { error } else { error.at_once() }
 }

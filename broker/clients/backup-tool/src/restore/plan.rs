@@ -6,7 +6,7 @@ use milena_backup::catalog::{Catalog, Point};
 use milena_backup::manifest::{Acl, Manifest, Topic};
 use milena_backup::object::Name;
 use milena_backup::restore::{NO_LIMIT, Replay, restore_id};
-use milena_client::error::code::TOPIC_ALREADY_EXISTS;
+use milena_client::ResponseError;
 use milena_client::restore::{self, NewTopic, State, Status, Target};
 use milena_client::{
     Client,
@@ -310,7 +310,7 @@ async fn interrupted(
         // The first topic that exists decides the point. If it is finished, a later topic must be unfinished.
         while let Some(name) = points.peek().copied() {
             match restore::plan(client, &new_topic(options, name, topic)).await.map(|status| status.state) {
-                Err(error) if error.is(TOPIC_ALREADY_EXISTS) => _ = points.next(),
+                Err(error) if error.is(ResponseError::TopicAlreadyExists) => _ = points.next(),
                 Ok(State::Restoring | State::Finishing) => return Ok((name != chosen).then_some(name)),
                 Ok(State::Absent | State::Finished) => break,
                 Err(error) => return Err(error.into()),
@@ -338,7 +338,7 @@ fn refuse_finished(topics: &[PlannedTopic], acls: &[Acl]) -> Result<(), Error> {
 }
 
 fn with_advice(error: milena_client::Error) -> Error {
-    if error.is(TOPIC_ALREADY_EXISTS) {
+    if error.is(ResponseError::TopicAlreadyExists) {
         let advice = "Nothing was changed. Select other topics with --topics, or give this one a new name with --as.";
         return Error::refused(error).and(advice);
     }

@@ -159,7 +159,7 @@ fn offsets<'a>(
 }
 
 fn is_denied(error: &Error) -> bool {
-    error.is(ResponseError::GroupAuthorizationFailed.code())
+    error.is(ResponseError::GroupAuthorizationFailed)
 }
 
 fn about(group: &str, error: Error) -> Error {

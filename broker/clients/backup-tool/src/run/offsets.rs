@@ -68,7 +68,7 @@ async fn list<'a>(
         let by_index = |partitions: Vec<_>| partitions.into_iter().map(result_of).collect::<BTreeMap<_, _>>();
         Ok(topics.map(|topic| (topic.name.to_string(), by_index(topic.partitions))).collect::<BTreeMap<_, _>>())
     };
-    let unavailable = Error::new(ResponseError::OffsetNotAvailable.code(), Some("The leader has returned no offset"));
+    let unavailable = Error::new(ResponseError::OffsetNotAvailable, Some("The leader has returned no offset"));
     let mut offsets = Vec::new();
     for (partitions, response) in brokers.call_each(by_leader, call).await {
         for led in partitions {

@@ -291,7 +291,7 @@ impl<'a> Saver<'a> {
         self.manifest.acls = match acls::describe(&mut self.brokers.client).await {
             Ok(acls) => Some(acls),
             Err(error) if acls::is_disabled(&error) => None,
-            Err(error) if error.is(kafka_protocol::ResponseError::ClusterAuthorizationFailed.code()) => {
+            Err(error) if error.is(kafka_protocol::ResponseError::ClusterAuthorizationFailed) => {
                 if !std::mem::replace(&mut self.has_warned_of_acls, true) {
                     warn("ACLs are not saved, because the backup lacks the permission Describe on the cluster.");
                 }

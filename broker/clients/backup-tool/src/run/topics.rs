@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource};
 use milena_backup::manifest::{Manifest, Topic};
 use milena_backup::partition::Partition;
-use milena_client::{Client, Error, Leader, To, check, pattern::Pattern, text};
+use milena_client::{Client, Error, Leader, ResponseError, To, check, pattern::Pattern, text};
 use milena_mirror::configs::{EFFECTIVE, described};
 use milena_protocol::{LeaderEpoch, Timestamp, kafka_uuid};
 use uuid::Uuid;
@@ -95,8 +95,10 @@ impl Layout {
         let response =
             client.call(to, |_| kafka_protocol::messages::MetadataRequest::default().with_topics(None)).await?;
         let Some(cluster_id) = response.cluster_id.filter(|_| !response.brokers.is_empty()) else {
-            let unknown = kafka_protocol::ResponseError::LeaderNotAvailable.code();
-            return Err(Error::new(unknown, Some("The broker does not know its cluster yet")));
+            return Err(Error::new(
+                ResponseError::LeaderNotAvailable,
+                Some("The broker does not know its cluster yet"),
+            ));
         };
 
         let mut layout = Self { cluster_id: cluster_id.to_string(), ..Self::default() };
@@ -238,7 +240,7 @@ pub(super) async fn read_configs(client: &mut Client, manifest: &mut Manifest) -
 
 /// Tells a partition that a request has failed, for which the backup needs this permission.
 pub(super) fn fail(partition: &mut Partition, permission: &str, error: &Error, now: Timestamp) {
-    if error.is(kafka_protocol::ResponseError::TopicAuthorizationFailed.code()) {
+    if error.is(ResponseError::TopicAuthorizationFailed) {
         partition.give_up(&format!("the backup needs the permission {permission} on the topic, or --exclude-topics"));
     } else {
         partition.on_failure(error.message.trim_end_matches('.'), now);

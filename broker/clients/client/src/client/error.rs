@@ -2,14 +2,14 @@
 
 use std::fmt;
 
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::{ResponseError, protocol::StrBytes};
 use milena_protocol::errors;
 
 /// The failure of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error {
     /// Kafka's error code; `None` for an error that did not come from a broker.
-    pub code: Option<i16>,
+    pub code: Option<ResponseError>,
     /// Name of Kafka's exception, with its package.
     pub class: String,
     /// The exception's message.
@@ -18,42 +18,10 @@ pub struct Error {
     pub is_retriable: bool,
 }
 
-/// Codes that tools compare with.
-pub mod code {
-    /// The offset is before the start or past the end of the partition.
-    pub const OFFSET_OUT_OF_RANGE: i16 = 1;
-    /// The topic or partition does not exist, or not on this broker.
-    pub const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
-    /// The partition has no leader at the moment.
-    pub const LEADER_NOT_AVAILABLE: i16 = 5;
-    /// The broker does not lead the partition.
-    pub const NOT_LEADER_OR_FOLLOWER: i16 = 6;
-    /// The broker does not coordinate the group or transaction.
-    pub const NOT_COORDINATOR: i16 = 16;
-    /// The broker does not know this version of a request.
-    pub const UNSUPPORTED_VERSION: i16 = 35;
-    /// A topic of this name exists.
-    pub const TOPIC_ALREADY_EXISTS: i16 = 36;
-    /// The broker is not the controller.
-    pub const NOT_CONTROLLER: i16 = 41;
-    /// The group does not exist.
-    pub const GROUP_ID_NOT_FOUND: i16 = 69;
-    /// The leader lacks the listener that the client uses.
-    pub const LISTENER_NOT_FOUND: i16 = 72;
-    /// The leader is new, or the topic is being restored.
-    pub const OFFSET_NOT_AVAILABLE: i16 = 78;
-    /// The partition has the wanted leader already.
-    pub const ELECTION_NOT_NEEDED: i16 = 84;
-    /// The client sends more than its quota allows.
-    pub const THROTTLING_QUOTA_EXCEEDED: i16 = 89;
-    /// The quorum has no such voter.
-    pub const VOTER_NOT_FOUND: i16 = 127;
-}
-
 impl Error {
     /// The error for this code, with the broker's message or Kafka's default message.
-    pub fn new(code: i16, message: Option<&str>) -> Self {
-        let known = errors::of_code(code);
+    pub fn new(code: ResponseError, message: Option<&str>) -> Self {
+        let known = errors::of_code(code.code());
         let package = if known.class.contains('.') { "" } else { "org.apache.kafka.common.errors." };
         Self {
             code: Some(code),
@@ -61,6 +29,11 @@ impl Error {
             message: message.unwrap_or(known.message).to_owned(),
             is_retriable: known.is_retriable,
         }
+    }
+
+    /// Like [`Self::new`], for the number in a response. It must not be 0.
+    pub(crate) fn of_code(code: i16, message: Option<&str>) -> Self {
+        Self::new(ResponseError::try_from_code(code).unwrap_or(ResponseError::UnknownServerError), message)
     }
 
     /// An error that did not come from a broker. `class` is in the package `org.apache.kafka.common.errors`.
@@ -86,7 +59,7 @@ impl Error {
     }
 
     /// Whether the error has this code.
-    pub fn is(&self, code: i16) -> bool {
+    pub fn is(&self, code: ResponseError) -> bool {
         self.code == Some(code)
     }
 
@@ -116,7 +89,7 @@ pub fn check(code: i16, message: Option<&StrBytes>) -> Result<(), Error> {
 
 /// As [`check`], for the messages of `milena-protocol`.
 pub(crate) fn check_text(code: i16, message: Option<&str>) -> Result<(), Error> {
-    if code == 0 { Ok(()) } else { Err(Error::new(code, message)) }
+    if code == 0 { Ok(()) } else { Err(Error::of_code(code, message)) }
 }
 
 #[cfg(test)]
@@ -125,18 +98,21 @@ mod tests {
 
     #[test]
     fn an_error_has_the_class_and_message_of_kafka() {
-        let error = Error::new(code::GROUP_ID_NOT_FOUND, None);
+        let error = Error::new(ResponseError::GroupIdNotFound, None);
         assert_eq!(
             error.with_class(),
             "org.apache.kafka.common.errors.GroupIdNotFoundException: The group id does not exist."
         );
         assert!(!error.is_retriable);
-        assert!(Error::new(code::NOT_CONTROLLER, Some("moved")).is_retriable);
-        assert_eq!(Error::new(87, None).class, "org.apache.kafka.common.InvalidRecordException");
+        assert!(Error::new(ResponseError::NotController, Some("moved")).is_retriable);
+        assert_eq!(
+            Error::new(ResponseError::InvalidRecord, None).class,
+            "org.apache.kafka.common.InvalidRecordException"
+        );
     }
 
     #[test]
     fn a_code_of_a_newer_broker_is_an_unknown_error() {
-        assert_eq!(Error::new(9999, None).class, "org.apache.kafka.common.errors.UnknownServerException");
+        assert_eq!(Error::of_code(9999, None).class, "org.apache.kafka.common.errors.UnknownServerException");
     }
 }

@@ -9,7 +9,7 @@
 
 mod address;
 mod connection;
-pub mod error;
+mod error;
 mod link;
 mod own;
 mod partitions;
@@ -34,10 +34,12 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 pub use address::{Address, addresses};
 pub use error::{Error, check};
+pub use kafka_protocol::ResponseError;
 pub use partitions::{ListedOffset, TopicPartition, by_topic, timestamp};
 pub use settings::Settings;
 pub use topics::{Leader, Topic, Topics};
 
+pub(crate) use error::check_text;
 pub(crate) use link::Link;
 pub(crate) use own::OwnRequest;
 pub(crate) use restores::RESTORE_VERSION;
@@ -366,7 +368,7 @@ impl Client {
         let id = match to {
             To::Any => return self.any_connection().await,
             To::Controller => self.cluster().await?.controller.ok_or_else(|| {
-                Error::new(error::code::NOT_CONTROLLER, Some("The cluster has no controller at the moment"))
+                Error::new(ResponseError::NotController, Some("The cluster has no controller at the moment"))
             })?,
             To::Node(id) => id,
         };
@@ -451,5 +453,9 @@ pub fn topic_name(name: &str) -> kafka_protocol::messages::TopicName {
 /// The partition's error, or `LeaderNotAvailableException`.
 pub fn leader(partition: &MetadataResponsePartition) -> Result<i32, Error> {
     check(partition.error_code, None)?;
-    if partition.leader_id.0 < 0 { Err(Error::new(5, None)) } else { Ok(partition.leader_id.0) }
+    if partition.leader_id.0 < 0 {
+        Err(Error::new(ResponseError::LeaderNotAvailable, None))
+    } else {
+        Ok(partition.leader_id.0)
+    }
 }

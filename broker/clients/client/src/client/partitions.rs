@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::Request;
 
-use super::{Client, Error, To, check, error::code, leader, topic_name};
+use super::{Client, Error, ResponseError, To, check, leader, topic_name};
 
 /// A partition of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -178,13 +178,13 @@ impl Client {
         offsets: &mut BTreeMap<TopicPartition, ListedOffset>,
     ) -> Result<(), Error> {
         let error = match self.take_offsets(0, left, offsets).await {
-            Err(error) if error.is(code::OFFSET_NOT_AVAILABLE) => error,
+            Err(error) if error.is(ResponseError::OffsetNotAvailable) => error,
             outcome => return outcome,
         };
         let restoring = Box::pin(self.unfinished_restores()).await?;
         for (partition, _) in left.extract_if(.., |partition, _| restoring.contains(&partition.topic)) {
             let message = format!("The topic {} has no offsets until its restore has finished.", partition.topic);
-            offsets.insert(partition, Err(Error::new(code::OFFSET_NOT_AVAILABLE, Some(&message)).at_once()));
+            offsets.insert(partition, Err(Error::new(ResponseError::OffsetNotAvailable, Some(&message)).at_once()));
         }
         if left.is_empty() { Ok(()) } else { Err(error) }
     }
@@ -231,8 +231,8 @@ impl Client {
 fn leader_in(metadata: &MetadataResponse, partition: &TopicPartition) -> Result<i32, Error> {
     let topic =
         metadata.topics.iter().find(|entry| entry.name.as_ref().is_some_and(|name| ***name == *partition.topic));
-    check(topic.map_or(code::UNKNOWN_TOPIC_OR_PARTITION, |topic| topic.error_code), None)?;
+    check(topic.map_or(ResponseError::UnknownTopicOrPartition.code(), |topic| topic.error_code), None)?;
     let mut entries = topic.into_iter().flat_map(|topic| &topic.partitions);
     let entry = entries.find(|entry| entry.partition_index == partition.partition);
-    leader(entry.ok_or_else(|| Error::new(code::UNKNOWN_TOPIC_OR_PARTITION, None))?)
+    leader(entry.ok_or_else(|| Error::new(ResponseError::UnknownTopicOrPartition, None))?)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
-use super::{Client, Error, check, cluster_of};
+use super::{Client, Error, ResponseError, check, cluster_of};
 
 /// The metadata or the error of each topic, by name.
 pub type Topics = BTreeMap<String, Result<Topic, Error>>;
@@ -56,11 +56,9 @@ impl Client {
 impl Error {
     /// Adds the topic's name to the message, for the errors where Kafka's producer and consumer do so.
     pub(crate) fn about_topic(self, topic: &str) -> Self {
-        const INVALID_TOPIC: i16 = 17;
-        const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
         let message = match self.code {
-            Some(INVALID_TOPIC) => format!("Invalid topics: [{topic}]"),
-            Some(TOPIC_AUTHORIZATION_FAILED) => format!("Not authorized to access topics: [{topic}]"),
+            Some(ResponseError::InvalidTopicException) => format!("Invalid topics: [{topic}]"),
+            Some(ResponseError::TopicAuthorizationFailed) => format!("Not authorized to access topics: [{topic}]"),
             _ => return self,
         };
         Self { message, ..self }

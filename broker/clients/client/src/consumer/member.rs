@@ -15,16 +15,9 @@ use uuid::Uuid;
 
 use super::config::GroupConfig;
 use crate::{
-    client::{Client, Coordinated, Error, Link, TopicPartition, error::code, text},
+    client::{Client, Coordinated, Error, Link, ResponseError, TopicPartition, text},
     groups::{Positions, check_commit, commit_request},
 };
-
-const ILLEGAL_GENERATION: i16 = 22;
-pub(super) const UNKNOWN_MEMBER_ID: i16 = 25;
-const REBALANCE_IN_PROGRESS: i16 = 27;
-pub(super) const GROUP_AUTHORIZATION_FAILED: i16 = 30;
-const MEMBER_ID_REQUIRED: i16 = 79;
-pub(super) const FENCED_MEMBER_EPOCH: i16 = 110;
 
 /// The partitions of a member.
 pub(super) type Assignment = BTreeSet<TopicPartition>;
@@ -107,20 +100,20 @@ impl Member {
         let Err(error) = outcome else { return outcome };
         match error.code {
             Some(
-                UNKNOWN_MEMBER_ID
-                | ILLEGAL_GENERATION
-                | FENCED_MEMBER_EPOCH
-                | REBALANCE_IN_PROGRESS
-                | MEMBER_ID_REQUIRED,
+                ResponseError::UnknownMemberId
+                | ResponseError::IllegalGeneration
+                | ResponseError::FencedMemberEpoch
+                | ResponseError::RebalanceInProgress
+                | ResponseError::MemberIdRequired,
             ) => {
-                if self.config.is_classic && error.is(UNKNOWN_MEMBER_ID) {
+                if self.config.is_classic && error.is(ResponseError::UnknownMemberId) {
                     self.id = StrBytes::new();
                 }
                 (self.epoch, self.must_join) = (0, true);
                 (self.owned, self.target) = Default::default();
                 Ok(Some(Assignment::new()))
             }
-            Some(GROUP_AUTHORIZATION_FAILED) => {
+            Some(ResponseError::GroupAuthorizationFailed) => {
                 Err(Error { message: format!("Not authorized to access group: {}", self.config.id), ..error })
             }
             _ => {
@@ -167,7 +160,8 @@ impl Member {
             self.coordinator = None;
         }
         // Retrying does not help if the topic was deleted.
-        committed.map_err(|error| if error.is(code::UNKNOWN_TOPIC_OR_PARTITION) { error.at_once() } else { error })
+        committed
+            .map_err(|error| if error.is(ResponseError::UnknownTopicOrPartition) { error.at_once() } else { error })
     }
 
     async fn call<R: Request>(

@@ -25,7 +25,7 @@ pub use config::time_before;
 pub use share::{Acknowledge, Delivery, ShareConsumer};
 
 use crate::{
-    client::{Client, Error, Leader, Link, TopicPartition, Topics, check, error::code, timestamp},
+    client::{Client, Error, Leader, Link, ResponseError, TopicPartition, Topics, check, timestamp},
     groups::{Committed, Positions, stable_offsets},
     pattern::Pattern,
     properties::Properties,
@@ -316,7 +316,7 @@ impl Consumer {
                 self.positions.get_mut(&partition).filter(|position| requested.get(&partition) == Some(position));
             let Some(position) = position else { continue };
             let (offset, diverging) = (position.offset, partition_response.diverging_epoch.end_offset);
-            if partition_response.error_code == code::OFFSET_OUT_OF_RANGE {
+            if partition_response.error_code == ResponseError::OffsetOutOfRange.code() {
                 let message = format!("Fetch position {offset} is out of range for partition {partition}");
                 self.reset(partition, "OffsetOutOfRangeException", message)?;
             } else if let Err(error) = check(partition_response.error_code, None) {

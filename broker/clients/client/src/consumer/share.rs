@@ -26,16 +26,9 @@ use tokio::time::{Instant, sleep_until};
 
 pub use acquired::{Acknowledge, Delivery};
 
-use super::{
-    config::Config,
-    member::{FENCED_MEMBER_EPOCH, GROUP_AUTHORIZATION_FAILED, UNKNOWN_MEMBER_ID, new_member_id},
-};
+use super::{config::Config, member::new_member_id};
 use crate::{
-    client::{
-        Client, Coordinated, Error, To, Topic, check,
-        error::{check_text, code},
-        text, topic_name,
-    },
+    client::{Client, Coordinated, Error, ResponseError, To, Topic, check, check_text, text, topic_name},
     properties::{Properties, config_error},
 };
 use session::{Fetched, Partitions, Session, Terms};
@@ -204,12 +197,12 @@ impl ShareConsumer {
 
         let with = |message: String| Err(Error { message, ..error.clone() });
         match error.code {
-            Some(UNKNOWN_MEMBER_ID | FENCED_MEMBER_EPOCH) => {
+            Some(ResponseError::UnknownMemberId | ResponseError::FencedMemberEpoch) => {
                 (self.member_epoch, self.assignment) = Default::default();
                 Ok(())
             }
-            Some(GROUP_AUTHORIZATION_FAILED) => with(format!("Not authorized to access group: {}", self.terms.group_id)),
-            Some(code::UNSUPPORTED_VERSION) => with(
+            Some(ResponseError::GroupAuthorizationFailed) => with(format!("Not authorized to access group: {}", self.terms.group_id)),
+            Some(ResponseError::UnsupportedVersion) => with(
                 "The cluster does not support the share group protocol. To use share groups, the cluster must have the \
                  share group protocol enabled."
                     .to_owned(),

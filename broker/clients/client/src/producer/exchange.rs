@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 };
 
 use super::config::Config;
-use crate::client::{Error, Link, check, text, topic_name};
+use crate::client::{Error, Link, ResponseError, check, text, topic_name};
 
 /// The last version in which the client adds partitions to its transaction.
 const VERSION_MAX: i16 = 11;
@@ -57,7 +57,7 @@ fn result_in(response: &ProduceResponse, topic: &str, partition: usize) -> Resul
     let mut partition_responses = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     let partition_response = partition_responses
         .find(|partition_response| partition_response.index == partition as i32)
-        .ok_or_else(|| Error::new(-1, None))?;
+        .ok_or_else(|| Error::new(ResponseError::UnknownServerError, None))?;
     check(partition_response.error_code, partition_response.error_message.as_ref())
         .map_err(|error| error.about_topic(topic))
 }

@@ -23,7 +23,7 @@ use tokio::{
 };
 
 use crate::{
-    client::{Client, Error, Leader, Link, error::code},
+    client::{Client, Error, Leader, Link, ResponseError},
     properties::Properties,
 };
 use config::Config;
@@ -270,7 +270,7 @@ impl Producer {
         let mut request_bytes: BTreeMap<i32, usize> = BTreeMap::new();
         for (partition, queue) in self.queues.iter_mut().filter(|(_, queue)| queue.len() > 0) {
             let Some(Some(leader)) = self.leaders.get(*partition) else {
-                last_failure = Err(Error::new(code::LEADER_NOT_AVAILABLE, None));
+                last_failure = Err(Error::new(ResponseError::LeaderNotAvailable, None));
                 continue;
             };
             if let Entry::Vacant(entry) = self.links.entry(leader.node) {
@@ -334,5 +334,5 @@ impl Producer {
 async fn leaders_of(client: &mut Client, name: &str) -> Result<Vec<Option<Leader>>, Error> {
     let topic = client.topics(Some(&[name]), true).await?.remove(name).transpose()?;
     let leaders = topic.map(|topic| topic.leaders).filter(|leaders| !leaders.is_empty());
-    leaders.ok_or_else(|| Error::new(code::UNKNOWN_TOPIC_OR_PARTITION, None))
+    leaders.ok_or_else(|| Error::new(ResponseError::UnknownTopicOrPartition, None))
 }

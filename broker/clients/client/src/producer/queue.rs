@@ -14,11 +14,7 @@ use milena_protocol::{
 };
 
 use super::{Outcome, Record, Sent, config::Config, identity::Identity};
-use crate::client::{Error, error::code};
-
-const MESSAGE_TOO_LARGE: i16 = 10;
-const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
-const UNKNOWN_PRODUCER_ID: i16 = 59;
+use crate::client::{Error, ResponseError};
 
 #[derive(Default)]
 pub(super) struct Queue {
@@ -114,13 +110,16 @@ impl Queue {
             let batch = &mut self.batches[kept];
             let stays = match &result {
                 Ok(()) => false,
-                Err(error) if error.is(MESSAGE_TOO_LARGE) && batch.records.len() > 1 => {
+                Err(error) if error.is(ResponseError::MessageTooLarge) && batch.records.len() > 1 => {
                     let second = batch.split(config);
                     kept += 1;
                     self.batches.insert(kept, second);
                     true
                 }
-                Err(error) if error.is(OUT_OF_ORDER_SEQUENCE_NUMBER) || error.is(UNKNOWN_PRODUCER_ID) => {
+                Err(error)
+                    if error.is(ResponseError::OutOfOrderSequenceNumber)
+                        || error.is(ResponseError::UnknownProducerId) =>
+                {
                     if kept == 0 && !has_gap {
                         batch.failures += 1;
                         has_gap = true;
@@ -159,7 +158,8 @@ impl Queue {
 }
 
 fn leader_is_gone(error: &Error) -> bool {
-    let codes = [code::UNKNOWN_TOPIC_OR_PARTITION, code::LEADER_NOT_AVAILABLE, code::NOT_LEADER_OR_FOLLOWER];
+    let codes =
+        [ResponseError::UnknownTopicOrPartition, ResponseError::LeaderNotAvailable, ResponseError::NotLeaderOrFollower];
     error.is_retriable && error.code.is_none_or(|code| codes.contains(&code))
 }
 
@@ -182,7 +182,10 @@ mod tests {
             sent.extend(headers.map(|header| (header.producer_id, header.base_sequence)));
             queue.settle(codes.iter().map(|code| check(*code, None)).collect(), &config, &mut outcomes);
         }
-        (sent, outcomes.into_iter().map(|it| it.result.map_or_else(|error| error.code.unwrap(), |()| 0)).collect())
+        (
+            sent,
+            outcomes.into_iter().map(|it| it.result.map_or_else(|error| error.code.unwrap().code(), |()| 0)).collect(),
+        )
     }
 
     #[test]
@@ -208,7 +211,7 @@ mod tests {
         }
         while queue.len() > 0 {
             let result_of = |bytes: Bytes| {
-                check(if bytes.len() > 200 { MESSAGE_TOO_LARGE } else { 0 }, None)?;
+                check(if bytes.len() > 200 { ResponseError::MessageTooLarge.code() } else { 0 }, None)?;
                 let batch = BatchView::parse(&bytes).unwrap();
                 let all = records(batch.record_bytes(), batch.header().records_count).flatten();
                 delivered.extend(all.map(|record| record.value.unwrap().len()));

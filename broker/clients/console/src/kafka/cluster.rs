@@ -9,11 +9,9 @@ use kafka_protocol::messages::{
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
 };
 use milena_client::{
-    Address, Client, Error, Node, To, TopicPartition,
+    Address, Client, Error, Node, ResponseError, To, TopicPartition,
     activity::{Activity, TieredPartition, TopicRates},
-    by_topic, check,
-    error::code,
-    topic_name,
+    by_topic, check, topic_name,
 };
 use uuid::Uuid;
 
@@ -146,8 +144,10 @@ impl Layout {
         let mut layout = Self::read(pool, Some(&[name])).await?;
         match (layout.topics.remove(name), layout.refusal.take()) {
             (Some(topic), _) => Ok((layout, topic)),
-            (None, Some(error)) if !error.is(code::UNKNOWN_TOPIC_OR_PARTITION) => Err(error),
-            (None, _) => Err(Error::new(code::UNKNOWN_TOPIC_OR_PARTITION, Some("There is no topic with this name."))),
+            (None, Some(error)) if !error.is(ResponseError::UnknownTopicOrPartition) => Err(error),
+            (None, _) => {
+                Err(Error::new(ResponseError::UnknownTopicOrPartition, Some("There is no topic with this name.")))
+            }
         }
     }
 }

@@ -12,8 +12,7 @@ use kafka_protocol::messages::{
     fetch_response::PartitionData,
 };
 use milena_client::{
-    Error, To, check,
-    error::code,
+    Error, ResponseError, To, check,
     records::{Batch, Record, Records, corrupt},
     topic_name,
 };
@@ -151,7 +150,7 @@ impl<'a> Reader<'a> {
             // A throttled response has no partitions.
             if response.throttle_time_ms <= 0 || self.progressed.elapsed() > QUOTA_TIMEOUT {
                 for index in &requested {
-                    self.fail(*index, Error::new(code::THROTTLING_QUOTA_EXCEEDED, None));
+                    self.fail(*index, Error::new(ResponseError::ThrottlingQuotaExceeded, None));
                 }
             }
         } else if errors.is_empty() {
@@ -175,7 +174,10 @@ impl<'a> Reader<'a> {
         if partition_response.high_watermark < end {
             return Some((
                 index,
-                Error::new(code::LEADER_NOT_AVAILABLE, Some("These offsets are not yet readable on the leader.")),
+                Error::new(
+                    ResponseError::LeaderNotAvailable,
+                    Some("These offsets are not yet readable on the leader."),
+                ),
             ));
         }
         // Compaction has removed the rest of the range.
@@ -214,7 +216,7 @@ impl<'a> Reader<'a> {
         is_unstable: bool,
         partitions: &[i32],
     ) -> Result<FetchResponse, Error> {
-        let leader = leader.ok_or_else(|| Error::new(code::LEADER_NOT_AVAILABLE, None))?;
+        let leader = leader.ok_or_else(|| Error::new(ResponseError::LeaderNotAvailable, None))?;
         let request = |version| {
             let fetch_partition = |index: &i32| {
                 FetchPartition::default()
@@ -358,7 +360,7 @@ pub(crate) async fn one(pool: &Pool, topic: &Topic, partition: i32, offset: i64)
             Err(corrupt("The record's batch is corrupt, or larger than 16 MiB."))
         }
         (Some(stored), _) => Ok(stored),
-        (None, Some((_, error))) if !error.is(code::OFFSET_OUT_OF_RANGE) => Err(error),
+        (None, Some((_, error))) if !error.is(ResponseError::OffsetOutOfRange) => Err(error),
         (None, _) => Err(absent()),
     }
 }

@@ -4,7 +4,7 @@ use kafka_protocol::messages::{
     ProduceRequest,
     produce_request::{PartitionProduceData, TopicProduceData},
 };
-use milena_client::{Client, Error, To, check, error::code, records::corrupt, topic_name};
+use milena_client::{Client, Error, ResponseError, To, check, records::corrupt, topic_name};
 use milena_protocol::records::{BatchBuilder, Header};
 
 use super::{
@@ -28,7 +28,7 @@ pub(crate) async fn produce(
     };
     let index = partition.or(by_key).unwrap_or_else(led);
     let leader = topic.partitions.get(&index).and_then(|partition| partition.leader);
-    let leader = leader.ok_or_else(|| Error::new(code::LEADER_NOT_AVAILABLE, None))?;
+    let leader = leader.ok_or_else(|| Error::new(ResponseError::LeaderNotAvailable, None))?;
 
     let headers = content.headers.iter().map(|(key, value)| Header { key, value: value.as_deref() });
     let mut batch = BatchBuilder::new();
@@ -50,7 +50,7 @@ pub(crate) async fn produce(
 
     let response = client.call(To::Node(leader), request).await?;
     let partition_response = response.responses.iter().flat_map(|topic| &topic.partition_responses).next();
-    let partition_response = partition_response.ok_or_else(|| Error::new(-1, None))?;
+    let partition_response = partition_response.ok_or_else(|| Error::new(ResponseError::UnknownServerError, None))?;
     check(partition_response.error_code, partition_response.error_message.as_ref())
         .map(|()| (index, partition_response.base_offset))
 }

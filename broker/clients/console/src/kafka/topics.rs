@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
     delete_topics_request::DeleteTopicState,
 };
-use milena_client::{Client, Error, To, check, error::code, text, topic_name};
+use milena_client::{Client, Error, ResponseError, To, check, text, topic_name};
 
 use super::cluster::Topic;
 use crate::pool::CHANGE_TIME;
@@ -66,7 +66,7 @@ pub(crate) async fn delete_records(
     for (index, offset) in offsets {
         let leader = topic.partitions.get(index).and_then(|partition| partition.leader);
         let entry = DeleteRecordsPartition::default().with_partition_index(*index).with_offset(*offset);
-        led.entry(leader.ok_or_else(|| Error::new(code::LEADER_NOT_AVAILABLE, None))?).or_default().push(entry);
+        led.entry(leader.ok_or_else(|| Error::new(ResponseError::LeaderNotAvailable, None))?).or_default().push(entry);
     }
 
     for (leader, entries) in led {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::{OptionFuture, join, join3};
 use kafka_protocol::messages::{describe_log_dirs_response::DescribeLogDirsResult, describe_quorum_response};
 use maud::{Markup, html};
-use milena_client::{Error, activity::Activity, error::code, quorum, verification::Scrubbing};
+use milena_client::{Error, ResponseError, activity::Activity, quorum, verification::Scrubbing};
 
 use super::{Outcome, configs, live, rebalance, still};
 use crate::{
@@ -55,7 +55,7 @@ impl Nodes {
         Self {
             registered: ids.map(|id| (id, layout.brokers.contains_key(&id))).collect(),
             checked,
-            is_quorum_lost: matches!(&quorum, Some(Err(error)) if error.is(code::NOT_LEADER_OR_FOLLOWER)),
+            is_quorum_lost: matches!(&quorum, Some(Err(error)) if error.is(ResponseError::NotLeaderOrFollower)),
             quorum: quorum.and_then(|response| response.ok()?.topics.pop()?.partitions.pop()),
             log_dirs: log_dirs.unwrap_or_default(),
             activities: activities.unwrap_or_default(),
@@ -228,9 +228,9 @@ fn log_dirs(dirs: &[DescribeLogDirsResult]) -> Markup {
     let dir_rows = html! {
         @for dir in dirs { tr {
             td { code { (Text(&dir.log_dir)) } }
-            td { @match dir.error_code {
-                0 => (badge("good", "online")),
-                code => { (badge("bad", "offline")) " " (Lines(&Error::new(code, None).message)) },
+            td { @match ResponseError::try_from_code(dir.error_code) {
+                None => (badge("good", "online")),
+                Some(code) => { (badge("bad", "offline")) " " (Lines(&Error::new(code, None).message)) },
             } }
             td.number { (count(dir.topics.iter().map(|topic| topic.partitions.len()).sum::<usize>())) }
             td.number { (bytes(data_bytes(dir))) }

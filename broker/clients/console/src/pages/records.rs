@@ -9,7 +9,7 @@ use std::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use futures_util::future::join;
 use maud::{Markup, html};
-use milena_client::{Error, error::code, timestamp};
+use milena_client::{Error, ResponseError, timestamp};
 use milena_http::{Chunks, Response};
 use milena_schema::Format;
 use serde_json::Value;
@@ -84,7 +84,8 @@ impl Query {
 
         let range = |index: &i32| Some((*index, *starts.get(index).min(ends.get(index))?..*ends.get(index)?));
         let ranges: Ranges = partitions.iter().filter_map(range).collect();
-        let silent = || Error::new(code::LEADER_NOT_AVAILABLE, Some("The partition has no leader that responds."));
+        let silent =
+            || Error::new(ResponseError::LeaderNotAvailable, Some("The partition has no leader that responds."));
         let failures = partitions.iter().filter(|index| !ranges.contains_key(index)).map(|index| (*index, silent()));
         let order = if from.is_empty() { Order::NewestFirst } else { Order::OldestFirst };
         Ok(Self { filter, order, failures: failures.collect(), ranges })

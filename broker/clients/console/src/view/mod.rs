@@ -8,7 +8,7 @@ pub(crate) mod payload;
 pub(crate) mod text;
 
 use maud::{Markup, Render, html};
-use milena_client::{Error, error::code};
+use milena_client::{Error, ResponseError};
 use milena_http::Response;
 
 use crate::{pool::is_unanswered, visit::Visit};
@@ -57,7 +57,7 @@ pub(crate) fn failure(error: &Error) -> Markup {
         404 => "Not found",
         502 if error.class.ends_with("SchemaRegistryException") => "The schema registry cannot be read",
         502 if error.class.ends_with("WorkerException") => "Kafka Connect cannot be read",
-        502 if error.is(code::LEADER_NOT_AVAILABLE) => "The records cannot be read now",
+        502 if error.is(ResponseError::LeaderNotAvailable) => "The records cannot be read now",
         502 if error.class.contains("Coordinator") => "The coordinator is not available",
         502 if is_unanswered(error) => "A node does not respond",
         502 => "This is not available now",

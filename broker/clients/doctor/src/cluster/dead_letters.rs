@@ -6,9 +6,8 @@
 use std::collections::BTreeSet;
 
 use milena_client::{
-    Client, Error, GroupKind,
+    Client, Error, GroupKind, ResponseError,
     activity::{Activity, BlockedLetters, Obstacle},
-    error::code,
     groups,
 };
 
@@ -33,7 +32,6 @@ pub(super) const BROKER_KEYS: &[&str] = &[PREFIX, AUTO_CREATE];
 /// Marks a reason for an incomplete check that does not change the exit code, because most groups have no dead-letter
 /// topic.
 const MAY_NAME: &str = "may have a dead-letter topic";
-const INVALID_TOPIC: i16 = 17;
 
 /// The kind of problem, and a sentence about the topic.
 type Cause = (Obstacle, String);
@@ -90,7 +88,7 @@ fn cause_of<'a>(
     prefix: Option<&str>,
     auto_create: Option<&str>,
 ) -> Result<Option<Cause>, &'a Error> {
-    if topic.starts_with("__") || enable.is_err_and(|error| error.is(INVALID_TOPIC)) {
+    if topic.starts_with("__") || enable.is_err_and(|error| error.is(ResponseError::InvalidTopicException)) {
         return Ok(Some((Obstacle::WrongName, "its name is invalid, or is reserved for internal topics".to_owned())));
     }
     if let Some(prefix) = prefix.map(str::trim).filter(|prefix| !topic.starts_with(*prefix)) {
@@ -99,7 +97,7 @@ fn cause_of<'a>(
     let is_off = |value: &str| value.trim().eq_ignore_ascii_case("false");
     match enable {
         Ok(value) => Ok(is_off(value).then(|| (Obstacle::NotEnabled, format!("it does not have {CONSENT}")))),
-        Err(error) if error.is(code::UNKNOWN_TOPIC_OR_PARTITION) => {
+        Err(error) if error.is(ResponseError::UnknownTopicOrPartition) => {
             Ok(auto_create.is_some_and(is_off).then(|| (Obstacle::Missing, "it does not exist".to_owned())))
         }
         Err(error) => Err(error),
@@ -176,7 +174,12 @@ mod tests {
 
     #[test]
     fn the_configs_show_a_cause_only_if_it_is_certain() {
-        let [missing, invalid, denied] = [3, 17, 29].map(|code| Error::new(code, None));
+        let [missing, invalid, denied] = [
+            ResponseError::UnknownTopicOrPartition,
+            ResponseError::InvalidTopicException,
+            ResponseError::TopicAuthorizationFailed,
+        ]
+        .map(|code| Error::new(code, None));
         let (prefix, off) = (Some("dlq."), Some("false"));
         for (topic, enable, prefix, auto_create, expected) in [
             ("dlq.a", Ok("true"), prefix, off, Some(None)),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::{BrokerId, DescribeClusterResponse};
-use milena_client::{Client, Error, Node, TopicPartition, brokers, error::code, reassignments::Ongoing};
+use milena_client::{Client, Error, Node, ResponseError, TopicPartition, brokers, reassignments::Ongoing};
 use uuid::Uuid;
 
 /// The state of the cluster according to Metadata and a few other requests.
@@ -57,7 +57,7 @@ impl Layout {
             let partitions = topic.partitions.iter().map(|entry| Partition {
                 name: TopicPartition::new(&name, entry.partition_index),
                 leader: Some(entry.leader_id.0).filter(|id| *id >= 0),
-                is_online: entry.leader_id.0 >= 0 || entry.error_code == code::LISTENER_NOT_FOUND,
+                is_online: entry.leader_id.0 >= 0 || entry.error_code == ResponseError::ListenerNotFound.code(),
                 replicas: ids(&entry.replica_nodes),
                 in_sync_replicas: ids(&entry.isr_nodes),
             });

@@ -23,10 +23,10 @@ mod unread;
 
 use std::time::Duration;
 
-use milena_client::{Client, Error, To, reassignments};
+use milena_client::{Client, Error, ResponseError, To, reassignments};
 use tokio::time::timeout;
 
-use crate::{errors::CLUSTER_AUTHORIZATION_FAILED, kinds, report::Report};
+use crate::{kinds, report::Report};
 pub(crate) use application::Application;
 use layout::Layout;
 
@@ -129,7 +129,9 @@ async fn within<T>(limit: Duration, request: impl Future<Output = Result<T, Erro
     let late = |_| Err(Error::local("TimeoutException", format!("no response within {} seconds", limit.as_secs())));
     match timeout(limit, request).await.unwrap_or_else(late) {
         // Apache Kafka's own message prints the whole request.
-        Err(error) if error.is(CLUSTER_AUTHORIZATION_FAILED) => Err(Error::new(CLUSTER_AUTHORIZATION_FAILED, None)),
+        Err(error) if error.is(ResponseError::ClusterAuthorizationFailed) => {
+            Err(Error::new(ResponseError::ClusterAuthorizationFailed, None))
+        }
         outcome => outcome,
     }
 }

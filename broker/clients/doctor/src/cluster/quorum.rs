@@ -1,7 +1,7 @@
 //! Checks the controller quorum.
 
 use kafka_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
-use milena_client::{Client, Error, error::code, quorum};
+use milena_client::{Client, Error, ResponseError, quorum};
 
 use super::{SHORT, layout::Layout, within};
 use crate::{
@@ -18,7 +18,7 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout) -> Result<Vec<
     match within(SHORT, quorum::describe(client)).await {
         Ok(response) => {
             let quorum = response.topics.first().and_then(|topic| topic.partitions.first());
-            let quorum = quorum.ok_or_else(|| Error::new(code::UNKNOWN_TOPIC_OR_PARTITION, None))?;
+            let quorum = quorum.ok_or_else(|| Error::new(ResponseError::UnknownTopicOrPartition, None))?;
             judge(&mut seen, quorum, layout.broker_count());
         }
         // A broker of Apache Kafka holds the request until it finds a leader.
@@ -33,7 +33,7 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout) -> Result<Vec<
 
 fn is_about_the_leader(error: &Error) -> bool {
     is_of_class(error, "TimeoutException")
-        || error.is(code::NOT_LEADER_OR_FOLLOWER)
+        || error.is(ResponseError::NotLeaderOrFollower)
         || (is_of_class(error, "DisconnectException") && error.message.ends_with("timed out"))
 }
 

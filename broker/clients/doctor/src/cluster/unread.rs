@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
     fetch_request::{FetchPartition, FetchTopic},
     fetch_response::PartitionData,
 };
-use milena_client::{Client, Error, To, TopicPartition, check, error::code, records::Batch, topic_name};
+use milena_client::{Client, Error, ResponseError, To, TopicPartition, check, records::Batch, topic_name};
 
 use super::layout::Layout;
 
@@ -81,7 +81,7 @@ async fn fetch(
     offset: i64,
     is_stable: bool,
 ) -> Result<PartitionData, Error> {
-    let unknown = || Error::new(code::UNKNOWN_TOPIC_OR_PARTITION, None);
+    let unknown = || Error::new(ResponseError::UnknownTopicOrPartition, None);
     let known = layout.topics.get(&partition.topic).ok_or_else(unknown)?;
     let leader =
         known.partitions.iter().find(|it| it.name == *partition).and_then(|it| it.leader).ok_or_else(unknown)?;
@@ -100,6 +100,6 @@ async fn fetch(
     check(response.error_code, None)?;
     // A throttled response has no partitions.
     let entry = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-    let entry = entry.ok_or_else(|| Error::new(code::THROTTLING_QUOTA_EXCEEDED, None))?;
+    let entry = entry.ok_or_else(|| Error::new(ResponseError::ThrottlingQuotaExceeded, None))?;
     check(entry.error_code, None).map(|()| entry)
 }

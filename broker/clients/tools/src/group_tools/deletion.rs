@@ -148,6 +148,8 @@ fn offset_deletion(
 
 #[cfg(test)]
 mod tests {
+    use milena_client::ResponseError;
+
     use super::*;
 
     #[test]
@@ -157,7 +159,7 @@ mod tests {
             summary(GroupKind::Consumer, &outcomes),
             "Deletion of requested consumer groups ('a') was successful."
         );
-        outcomes.insert("b".to_owned(), Err(Error::new(68, None)));
+        outcomes.insert("b".to_owned(), Err(Error::new(ResponseError::NonEmptyGroup, None)));
         assert_eq!(
             summary(GroupKind::Consumer, &outcomes),
             "\nError: Deletion of some consumer groups failed:\n\

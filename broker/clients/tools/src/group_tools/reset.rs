@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use milena_client::{
-    Client, Error, GroupKind, TopicPartition, check, consumer::time_before, error::code, groups, timestamp,
+    Client, Error, GroupKind, ResponseError, TopicPartition, check, consumer::time_before, groups, timestamp,
 };
 use regex::Regex;
 
@@ -134,7 +134,7 @@ pub(super) fn listed(argument: &str) -> Option<Result<BTreeSet<TopicPartition>, 
 fn missing<'a>(partitions: impl Iterator<Item = &'a TopicPartition>) -> Option<Error> {
     let list = partitions.map(ToString::to_string).collect::<Vec<_>>().join(",");
     let message = format!("The partitions \"{list}\" do not exist");
-    (!list.is_empty()).then(|| Error::new(code::UNKNOWN_TOPIC_OR_PARTITION, Some(&message)).at_once())
+    (!list.is_empty()).then(|| Error::new(ResponseError::UnknownTopicOrPartition, Some(&message)).at_once())
 }
 
 /// Fails at the first row of a file whose partition does not exist.
@@ -144,7 +144,7 @@ async fn check_rows(client: &mut Client, rows: &[&offsets_file::Row]) -> Result<
     for offsets_file::Row { location, partition, .. } in rows {
         let error = match topics.get(&partition.topic) {
             Some(Ok(topic)) if topic.leaders.get(partition.partition as usize).is_some() => continue,
-            Some(Err(error)) if !error.is(code::UNKNOWN_TOPIC_OR_PARTITION) => error.clone(),
+            Some(Err(error)) if !error.is(ResponseError::UnknownTopicOrPartition) => error.clone(),
             _ => missing([partition].into_iter()).expect("one partition is missing"),
         };
         return Err(Error { message: format!("{error} ({location})"), ..error });
@@ -183,7 +183,7 @@ impl Reset<'_> {
             [GroupKind::Consumer, GroupKind::Streams, GroupKind::Share].into_iter().filter(|it| *it != self.kind);
         for kind in [self.kind].into_iter().chain(others) {
             match super::describe(client, kind, group).await {
-                Err(error) if error.is(code::GROUP_ID_NOT_FOUND) => {}
+                Err(error) if error.is(ResponseError::GroupIdNotFound) => {}
                 Err(error) if error.is_unsupported_version() && kind != self.kind => {}
                 described => return Ok(Some((kind, described?.state))),
             }

@@ -5,9 +5,8 @@ use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
 
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use milena_client::{
-    Client, Error,
+    Client, Error, ResponseError,
     consumer::{Consumer, Subscription},
-    error::code,
     producer::{Producer, Record},
     timestamp, topic_name,
 };
@@ -151,7 +150,7 @@ impl Shape {
 
 /// Creates the topic if it is missing, and returns the end of each partition.
 async fn prepare(client: &mut Client, topic: &str, shell: &mut Shell) -> Result<BTreeMap<i32, i64>, Error> {
-    if reset::partitions(client, &[topic]).await.is_err_and(|error| error.is(code::UNKNOWN_TOPIC_OR_PARTITION)) {
+    if reset::partitions(client, &[topic]).await.is_err_and(|error| error.is(ResponseError::UnknownTopicOrPartition)) {
         shell.say(format_args!(
             "Topic \"{topic}\" does not exist. Will create topic with 1 partition(s) and replication factor = 1"
         ));

@@ -228,6 +228,8 @@ impl Update<'_> {
 
 #[cfg(test)]
 mod tests {
+    use milena_client::ResponseError;
+
     use super::*;
 
     fn changes_of(command: &str, line: &str) -> Result<Changes, String> {
@@ -261,7 +263,7 @@ mod tests {
     #[test]
     fn the_outcome_is_a_line_for_each_feature() {
         let changes = Changes::from([("a".to_owned(), 1), ("b".to_owned(), 2)]);
-        let errors = BTreeMap::from([("b".to_owned(), Error::new(42, Some("why")))]);
+        let errors = BTreeMap::from([("b".to_owned(), Error::new(ResponseError::InvalidRequest, Some("why")))]);
         let upgrade = Update { command: "upgrade", dry_run: false, changes: changes.clone() };
         assert_eq!(upgrade.lines(&errors), ["a was upgraded to 1.", "Could not upgrade b to 2. why"]);
         let disable = Update { command: "disable", dry_run: true, changes };

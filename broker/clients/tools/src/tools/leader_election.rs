@@ -1,8 +1,7 @@
 //! `kafka-leader-election.sh` (`org.apache.kafka.tools.LeaderElectionCommand`).
 
 use milena_client::{
-    Error, TopicPartition,
-    error::code::ELECTION_NOT_NEEDED,
+    Error, ResponseError, TopicPartition,
     reassignments::{Elections, elect_leaders},
 };
 
@@ -97,7 +96,7 @@ fn partitions(options: &Options) -> Result<Option<Vec<TopicPartition>>, End> {
 
 fn failed(outcomes: &Elections) -> impl Iterator<Item = (&TopicPartition, &Error)> {
     let errors = outcomes.iter().filter_map(|(partition, outcome)| Some((partition, outcome.as_ref().err()?)));
-    errors.filter(|(_, error)| !error.is(ELECTION_NOT_NEEDED))
+    errors.filter(|(_, error)| !error.is(ResponseError::ElectionNotNeeded))
 }
 
 fn lines(kind: &str, outcomes: &Elections) -> Vec<String> {
@@ -107,7 +106,7 @@ fn lines(kind: &str, outcomes: &Elections) -> Vec<String> {
     };
     let elected = list(Result::is_ok)
         .map(|list| format!("Successfully completed leader election ({kind}) for partitions {list}"));
-    let unchanged = list(|outcome| outcome.as_ref().is_err_and(|error| error.is(ELECTION_NOT_NEEDED)))
+    let unchanged = list(|outcome| outcome.as_ref().is_err_and(|error| error.is(ResponseError::ElectionNotNeeded)))
         .map(|list| format!("Valid replica already elected for partitions {list}"));
     let errors = failed(outcomes).map(|(partition, error)| {
         format!("Error completing leader election ({kind}) for partition: {partition}: {}", error.with_class())
@@ -124,8 +123,11 @@ mod tests {
         let outcomes = Elections::from([
             (TopicPartition::new("a", 0), Ok(())),
             (TopicPartition::new("a", 1), Ok(())),
-            (TopicPartition::new("b", 0), Err(Error::new(ELECTION_NOT_NEEDED, None))),
-            (TopicPartition::new("c", 0), Err(Error::new(80, Some("none is alive")))),
+            (TopicPartition::new("b", 0), Err(Error::new(ResponseError::ElectionNotNeeded, None))),
+            (
+                TopicPartition::new("c", 0),
+                Err(Error::new(ResponseError::PreferredLeaderNotAvailable, Some("none is alive"))),
+            ),
         ]);
         assert_eq!(
             lines("PREFERRED", &outcomes),

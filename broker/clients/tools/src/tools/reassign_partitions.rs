@@ -13,8 +13,7 @@ use std::{
 };
 
 use milena_client::{
-    Client, Error, TopicPartition, brokers,
-    error::code,
+    Client, Error, ResponseError, TopicPartition, brokers,
     reassignments::{self, Ongoing},
     throttles::transfers,
 };
@@ -311,5 +310,5 @@ async fn current_plan(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Pl
 }
 
 fn unknown(message: &str) -> End {
-    End::of_class(Error::new(code::UNKNOWN_TOPIC_OR_PARTITION, Some(message)))
+    End::of_class(Error::new(ResponseError::UnknownTopicOrPartition, Some(message)))
 }

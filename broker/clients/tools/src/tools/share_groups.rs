@@ -5,8 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::{
-    Client, Error, GroupKind, Node, TopicPartition,
-    error::code,
+    Client, Error, GroupKind, Node, ResponseError, TopicPartition,
     groups::{Group, Member},
     share_groups::{self, SharePosition},
 };
@@ -234,7 +233,7 @@ async fn reset_offsets(client: &mut Client, options: &Options, shell: &mut Shell
         Ok(described) if !["Empty", "Dead"].contains(&&*described.state) => {
             return Err(End::failed(format!("Share group '{group}' is not empty.")));
         }
-        Err(error) if !error.is(code::GROUP_ID_NOT_FOUND) => return Err(error.into()),
+        Err(error) if !error.is(ResponseError::GroupIdNotFound) => return Err(error.into()),
         _ => {}
     }
 

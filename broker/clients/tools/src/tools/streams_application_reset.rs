@@ -5,8 +5,7 @@ use std::{collections::BTreeSet, sync::LazyLock};
 
 use kafka_protocol::messages::{LeaveGroupRequest, leave_group_request::MemberIdentity};
 use milena_client::{
-    Client, Error, GroupKind, To, TopicPartition, check, defaults,
-    error::code,
+    Client, Error, GroupKind, ResponseError, To, TopicPartition, check, defaults,
     groups::{self, Group, Member},
     text, timestamp,
 };
@@ -49,7 +48,6 @@ const PURPOSE: &str = "This tool helps to quickly reset an application in order 
 
 const TARGET_OPTIONS: [&str; 7] =
     ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "from-file", "shift-by"];
-const UNKNOWN_MEMBER_ID: i16 = 25;
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let mut options = Options::parse(PURPOSE, &OPTIONS, arguments)?;
@@ -132,7 +130,8 @@ impl Application<'_> {
         for kind in [GroupKind::Consumer, GroupKind::Streams] {
             let group = match group_tools::describe(&mut self.client, kind, id).await {
                 Err(error)
-                    if error.is(code::GROUP_ID_NOT_FOUND) || error.class.ends_with("UnsupportedVersionException") =>
+                    if error.is(ResponseError::GroupIdNotFound)
+                        || error.class.ends_with("UnsupportedVersionException") =>
                 {
                     continue;
                 }
@@ -327,7 +326,7 @@ async fn remove_members(client: &mut Client, group: &Group) -> Result<(), Error>
     response
         .members
         .iter()
-        .filter(|member| member.error_code != UNKNOWN_MEMBER_ID)
+        .filter(|member| member.error_code != ResponseError::UnknownMemberId.code())
         .try_for_each(|member| check(member.error_code, None))
 }
 

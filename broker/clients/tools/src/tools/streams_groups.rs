@@ -9,8 +9,7 @@ mod topology;
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use milena_client::{
-    Client, Error, GroupKind,
-    error::code,
+    Client, Error, GroupKind, ResponseError,
     streams_groups::{self, StreamsGroup},
 };
 
@@ -166,7 +165,7 @@ async fn delete(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
     for id in groups.iter().filter(|_| options.has("delete-all-internal-topics")) {
         match internal_topics(client, id, shell).await {
             Ok(names) => _ = topics.insert(id.clone(), names),
-            Err(error) if error.is(code::GROUP_ID_NOT_FOUND) => {}
+            Err(error) if error.is(ResponseError::GroupIdNotFound) => {}
             Err(error) => {
                 shell.say(error_text(&format!("Retrieving internal topics failed due to {}", error.with_class())));
             }

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
     create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic},
     create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
 };
-use milena_client::{Client, To, check, error::code, text, topic_name};
+use milena_client::{Client, ResponseError, To, check, text, topic_name};
 use serde_json::{Value, json};
 
 use crate::{
@@ -201,7 +201,7 @@ async fn create(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
     }
     match topic_changes::create(client, &topic).await {
         Ok(()) => shell.say(format_args!("Created topic {name}.")),
-        Err(error) if error.is(code::TOPIC_ALREADY_EXISTS) && options.has("if-not-exists") => {}
+        Err(error) if error.is(ResponseError::TopicAlreadyExists) && options.has("if-not-exists") => {}
         Err(error) => return Err(error.into()),
     }
     Ok(())

@@ -17,14 +17,13 @@ use kafka_protocol::{
 };
 use tokio::time::Instant;
 
-use super::{Assignment, Member, REBALANCE_IN_PROGRESS};
+use super::{Assignment, Member};
 use crate::{
-    client::{Client, Error, by_topic, check, text, topic_name},
+    client::{Client, Error, ResponseError, by_topic, check, text, topic_name},
     groups::{Positions, assigned, embedded},
 };
 
 const PROTOCOL_TYPE: &str = "consumer";
-const INCONSISTENT_GROUP_PROTOCOL: i16 = 23;
 
 impl Member {
     pub(super) async fn tend_classic(
@@ -45,9 +44,9 @@ impl Member {
                 .with_generation_id(self.epoch)
                 .with_member_id(self.id.clone())
                 .with_group_instance_id(self.instance_id());
-            match self.call(client, Duration::ZERO, |_| request).await?.error_code {
-                REBALANCE_IN_PROGRESS => self.must_join = true,
-                code => check(code, None)?,
+            match check(self.call(client, Duration::ZERO, |_| request).await?.error_code, None) {
+                Err(error) if error.is(ResponseError::RebalanceInProgress) => self.must_join = true,
+                outcome => outcome?,
             }
             None
         };
@@ -112,7 +111,7 @@ impl Member {
         joined: &mut JoinGroupResponse,
     ) -> Result<Vec<SyncGroupRequestAssignment>, Error> {
         let assignor = self.config.assignors.iter().find(|it| joined.protocol_name.as_deref() == Some(it.name()));
-        let assignor = *assignor.ok_or_else(|| Error::new(INCONSISTENT_GROUP_PROTOCOL, None))?;
+        let assignor = *assignor.ok_or_else(|| Error::new(ResponseError::InconsistentGroupProtocol, None))?;
         // Static members come first, so that they keep their partitions when their member ids change.
         joined
             .members

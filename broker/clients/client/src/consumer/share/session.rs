@@ -15,7 +15,7 @@ use milena_protocol::messages::share_fetch::{
 use uuid::Uuid;
 
 use crate::{
-    client::{Error, Link, error::check_text},
+    client::{Error, Link, check_text},
     consumer::config::Config,
 };
 

@@ -1,7 +1,7 @@
 //! The code that all actions share: the requests about one mirror, and output that is safe for a terminal.
 
 use milena_client::{
-    Client, Error,
+    Client, Error, ResponseError,
     mirrors::{Change, Mirror, Request, Response},
     pattern::Pattern,
 };
@@ -10,7 +10,6 @@ use crate::shell::Shell;
 
 /// Maximum lines that a list prints.
 const LINES_MAX: usize = 50;
-const CLUSTER_AUTHORIZATION_FAILED: i16 = 31;
 
 /// The values of `--topics` or `--exclude`.
 pub(super) struct Patterns {
@@ -98,7 +97,7 @@ impl Session<'_> {
         let name = self.name().to_owned();
         match Box::pin(self.client.refresh_mirror(&name)).await.map(|mut failures| failures.pop_first()) {
             Ok(None) => Ok(None),
-            Ok(Some((_, error))) if error.is(CLUSTER_AUTHORIZATION_FAILED) => Err(error),
+            Ok(Some((_, error))) if error.is(ResponseError::ClusterAuthorizationFailed) => Err(error),
             Ok(Some((broker, error))) => Ok(Some(format!(
                 "Broker {broker} could not fetch the topic list, configs, ACLs and group offsets from the source \
                  cluster: {error}"

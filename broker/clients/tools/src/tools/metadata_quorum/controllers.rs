@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::Path};
 
 use kafka_protocol::messages::{AddRaftVoterRequest, add_raft_voter_request::Listener};
-use milena_client::{Client, Error, To, brokers, check, error::code, text};
+use milena_client::{Client, Error, ResponseError, To, brokers, check, text};
 use milena_protocol::kafka_uuid;
 use uuid::Uuid;
 
@@ -69,7 +69,7 @@ pub(super) async fn remove(client: &mut Client, options: &Options, shell: &mut S
     };
 
     if !is_dry_run && let Err(error) = brokers::remove_voter(client, id, directory_id).await {
-        let is_no_voter = error.is_unsupported_version() || error.is(code::VOTER_NOT_FOUND);
+        let is_no_voter = error.is_unsupported_version() || error.is(ResponseError::VoterNotFound);
         return Err(if unregisters && is_no_voter {
             with_advice("remove KRaft voter", &error)
         } else {

@@ -6,14 +6,12 @@ use kafka_protocol::messages::{
     AlterReplicaLogDirsRequest,
     alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
 };
-use milena_client::{Client, To, TopicPartition, brokers, check, text, topic_name};
+use milena_client::{Client, ResponseError, To, TopicPartition, brokers, check, text, topic_name};
 use tokio::time::{Instant, sleep};
 
 use super::plan::{Replica, joined, plural};
 use crate::shell::{End, Shell};
 
-/// The broker has not created the replica yet.
-const REPLICA_NOT_AVAILABLE: i16 = 9;
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// The log dirs and sizes of replicas.
@@ -122,7 +120,7 @@ async fn start_move(client: &mut Client, replica: &Replica, dir: &str) -> Result
             .try_for_each(|result| check(result.error_code, None))
     });
     match started {
-        Err(error) if !error.is(REPLICA_NOT_AVAILABLE) => {
+        Err(error) if !error.is(ResponseError::ReplicaNotAvailable) => {
             Err(End::failed(format!("Failed to alter dir for {replica}\n{}", error.with_class())))
         }
         started => Ok(started.is_ok()),

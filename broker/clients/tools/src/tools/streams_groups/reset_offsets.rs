@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_client::{Client, TopicPartition, error::code, streams_groups::StreamsGroup};
+use milena_client::{Client, ResponseError, TopicPartition, streams_groups::StreamsGroup};
 
 use super::{KIND, described, failed, internal_topics};
 use crate::{
@@ -46,7 +46,7 @@ pub(super) async fn run(client: &mut Client, options: &Options, shell: &mut Shel
 async fn reset_group(client: &mut Client, reset: &Reset<'_>, id: &str, shell: &mut Shell) -> Result<Offsets, End> {
     let options = reset.options;
     let group = match described(client, id).await {
-        Err(error) if error.is(code::GROUP_ID_NOT_FOUND) => None,
+        Err(error) if error.is(ResponseError::GroupIdNotFound) => None,
         group => Some(group.map_err(failed)?),
     };
     if let (None, Some(option)) = (&group, NEEDING_A_GROUP.iter().find(|option| options.has(option))) {
@@ -94,7 +94,7 @@ async fn input_partitions(
     let mut partitions = BTreeSet::new();
     for topic in group.input_topics() {
         match reset::partitions(client, &[topic]).await {
-            Err(error) if error.is(code::UNKNOWN_TOPIC_OR_PARTITION) => {
+            Err(error) if error.is(ResponseError::UnknownTopicOrPartition) => {
                 shell.complain(format_args!("Skipping input topic '{topic}' because it was not found."));
             }
             found => partitions.extend(found.map_err(failed)?),
@@ -116,7 +116,7 @@ async fn delete_topics_after_reset(client: &mut Client, options: &Options, id: &
 
     let reason = match deleted {
         Ok(()) => return,
-        Err(error) if error.is(code::UNKNOWN_TOPIC_OR_PARTITION) => "because the topics do not exist.".to_owned(),
+        Err(error) if error.is(ResponseError::UnknownTopicOrPartition) => "because the topics do not exist.".to_owned(),
         Err(error) => format!("due to {}", error.with_class()),
     };
     shell.say(error_text(&format!("Deleting internal topics for group '{id}' failed {reason}")));

@@ -10,11 +10,9 @@ use kafka_protocol::messages::{
     describe_configs_response::DescribeConfigsResourceResult, metadata_request::MetadataRequestTopic,
 };
 use milena_client::{
-    Client, Error, GroupKind, To, TopicPartition,
+    Client, Error, GroupKind, ResponseError, To, TopicPartition,
     amounts::counted,
-    check,
-    error::code,
-    groups,
+    check, groups,
     mirrors::{Mirror, State, Topic},
     share_groups, text, topic_name,
 };
@@ -38,7 +36,6 @@ use tokio::time::{Instant, sleep};
 use crate::tools::cluster_mirrors::session::{Patterns, is_retriable_or_timeout, refusal};
 
 const TOPIC_RESOURCE: i8 = 2;
-const SECURITY_DISABLED: i16 = 54;
 const TOPICS_PER_REQUEST: usize = 500;
 /// How long the mirror may take to copy a group's offsets.
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(20);
@@ -274,7 +271,7 @@ pub(in crate::tools::cluster_mirrors) async fn offsets(
         Ok(groups::committed(client, name).await?.into_iter().map(|(partition, it)| (partition, it.offset)).collect())
     });
     match Box::pin(read).await {
-        Err(error) if error.is(code::GROUP_ID_NOT_FOUND) => Ok(Offsets::new()),
+        Err(error) if error.is(ResponseError::GroupIdNotFound) => Ok(Offsets::new()),
         offsets => offsets,
     }
 }
@@ -305,7 +302,7 @@ async fn describe_acls(client: &mut Client) -> Result<Vec<Acl>, Error> {
     });
     match Box::pin(response).await {
         Ok(response) => acls::described(&response.resources).map_err(refusal),
-        Err(error) if error.is(SECURITY_DISABLED) || error.is_unsupported_version() => Ok(Vec::new()),
+        Err(error) if error.is(ResponseError::SecurityDisabled) || error.is_unsupported_version() => Ok(Vec::new()),
         Err(error) => Err(error),
     }
 }

@@ -3,7 +3,7 @@
 use std::{ops::Range, time::Duration};
 
 use futures_util::future::try_join;
-use milena_client::{Error, TopicPartition, error::code, mirrors::State, timestamp};
+use milena_client::{Error, ResponseError, TopicPartition, mirrors::State, timestamp};
 use milena_mirror::verify::{
     Bounds, Finding, Marker, Stop, first_difference, is_same_batch,
     keys::{Difference, Keys, Read},
@@ -70,7 +70,7 @@ impl Sides {
                     break;
                 }
                 // Retention has deleted the next records to read. Continue at the new log start offset.
-                Err(error) if error.is(code::OFFSET_OUT_OF_RANGE) => match self.start(partition).await? {
+                Err(error) if error.is(ResponseError::OffsetOutOfRange) => match self.start(partition).await? {
                     start if start > offsets.start => offsets.start = start,
                     _ => return Err(error),
                 },

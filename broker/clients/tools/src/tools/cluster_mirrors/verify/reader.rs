@@ -14,8 +14,7 @@ use kafka_protocol::messages::{
     fetch_response::PartitionData,
 };
 use milena_client::{
-    Client, Error, To, Topic, TopicPartition, check,
-    error::code,
+    Client, Error, ResponseError, To, Topic, TopicPartition, check,
     records::{Batch, corrupt},
     topic_name,
 };
@@ -67,7 +66,7 @@ impl Side {
                 None => find_topic(client, &partition.topic).await?,
             };
             let leader = topic.leaders.get(partition.partition as usize).copied().flatten();
-            let leader = leader.ok_or_else(|| Error::new(code::LEADER_NOT_AVAILABLE, None))?;
+            let leader = leader.ok_or_else(|| Error::new(ResponseError::LeaderNotAvailable, None))?;
             let fetch_partition = FetchPartition::default()
                 .with_partition(partition.partition)
                 .with_fetch_offset(offset)
@@ -111,7 +110,7 @@ impl Side {
     ) -> Result<Option<RawBatch>, Error> {
         let mut reader = Reader { fetch_bytes: 1, ..Reader::new(self, partition, offsets, Isolation::Uncommitted) };
         match reader.batch().await {
-            Err(error) if error.is(code::OFFSET_OUT_OF_RANGE) => Ok(None),
+            Err(error) if error.is(ResponseError::OffsetOutOfRange) => Ok(None),
             batch => batch,
         }
     }
@@ -141,7 +140,7 @@ impl Side {
 
 async fn find_topic(client: &mut Client, name: &str) -> Result<Topic, Error> {
     let found = client.topics(Some(&[name]), false).await?.remove(name);
-    found.unwrap_or_else(|| Err(Error::new(code::UNKNOWN_TOPIC_OR_PARTITION, None)))
+    found.unwrap_or_else(|| Err(Error::new(ResponseError::UnknownTopicOrPartition, None)))
 }
 
 /// A whole batch of any format.
