@@ -179,7 +179,7 @@ fn consume(nodes: &Nodes, count: usize) -> String {
 #[track_caller]
 fn assert_fails<T: std::fmt::Debug>(outcome: Result<T, Error>, error: ResponseError, words: &str) {
     let failure = outcome.unwrap_err();
-    assert!(failure.is(error.code()) && failure.message.contains(words), "{failure:?}");
+    assert!(failure.is(error) && failure.message.contains(words), "{failure:?}");
 }
 
 #[test]
