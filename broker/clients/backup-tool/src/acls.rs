@@ -1,33 +1,21 @@
 //! Reads and creates ACLs.
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{CreateAclsRequest, DescribeAclsRequest, create_acls_request::AclCreation};
 use milena_backup::manifest::Acl;
-use milena_client::{Client, Error, To, check, text};
+use milena_client::{
+    Client, Error,
+    acls::{self, AclOperation, PatternType, Permission, ResourceType},
+};
 
-/// The code of ANY in each field of a filter.
-const ANY: i8 = 1;
 const DENY: i8 = 2;
 const CREATIONS_MAX: usize = 1_000;
 
 /// All ACLs, sorted.
 pub(crate) async fn describe(client: &mut Client) -> Result<Vec<Acl>, Error> {
-    let request = DescribeAclsRequest::default()
-        .with_resource_type_filter(ANY)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
-        .with_principal_filter(None)
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
-    let attempt = async |client: &mut Client| {
-        let response = client.call(To::Any, |_| request.clone()).await?;
-        check(response.error_code, response.error_message.as_ref()).map(|()| response)
-    };
-    let response = client.operation("describeAcls", attempt).await?;
+    let resources = client.operation("describeAcls", async |client| acls::describe(client, &acls::ALL).await).await?;
 
     let mut acls = Vec::new();
-    for resource in &response.resources {
+    for resource in &resources {
         acls.extend(resource.acls.iter().map(|acl| Acl {
             resource_type: resource.resource_type,
             resource_name: resource.resource_name.to_string(),
@@ -55,23 +43,20 @@ pub(crate) fn denies_group(acl: &Acl) -> bool {
 pub(crate) async fn create(client: &mut Client, acls: &[Acl]) -> Result<(), Error> {
     let (denials, grants): (Vec<&Acl>, Vec<&Acl>) = acls.iter().partition(|acl| acl.permission_type == DENY);
     for batch in denials.chunks(CREATIONS_MAX).chain(grants.chunks(CREATIONS_MAX)) {
-        let request = CreateAclsRequest::default().with_creations(batch.iter().map(|acl| creation(acl)).collect());
-        let attempt = async |client: &mut Client| {
-            let response = client.call(To::Any, |_| request.clone()).await?;
-            response.results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
-        };
-        client.operation("createAcls", attempt).await?;
+        let batch: Vec<_> = batch.iter().copied().map(typed).collect();
+        client.operation("createAcls", async |client| acls::create(client, &batch).await).await?;
     }
     Ok(())
 }
 
-fn creation(acl: &Acl) -> AclCreation {
-    AclCreation::default()
-        .with_resource_type(acl.resource_type)
-        .with_resource_name(text(&acl.resource_name))
-        .with_resource_pattern_type(acl.pattern_type)
-        .with_principal(text(&acl.principal))
-        .with_host(text(&acl.host))
-        .with_operation(acl.operation)
-        .with_permission_type(acl.permission_type)
+fn typed(acl: &Acl) -> acls::Acl {
+    acls::Acl {
+        resource_type: ResourceType::from_id(acl.resource_type),
+        resource_name: acl.resource_name.as_str().into(),
+        pattern_type: PatternType::from_id(acl.pattern_type),
+        principal: acl.principal.as_str().into(),
+        host: acl.host.as_str().into(),
+        operation: AclOperation::from_id(acl.operation),
+        permission: Permission::from_id(acl.permission_type),
+    }
 }

@@ -1,16 +1,22 @@
-//! The nodes of a cluster, their log dirs, and their removal.
+//! The nodes of a cluster, their log dirs, and the voters.
 //!
-//! All functions but [`log_dirs`] retry their request as [`Client::operation`] does.
+//! All functions but [`log_dirs`] and [`log_dirs_with`] retry their request as [`Client::operation`] does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::{
-    DescribeLogDirsRequest, MetadataResponse, RemoveRaftVoterRequest, UnregisterBrokerRequest,
-    UnregisterControllerRequest, describe_log_dirs_response::DescribeLogDirsResult,
+    AddRaftVoterRequest, AlterReplicaLogDirsRequest, DescribeLogDirsRequest, MetadataResponse, RemoveRaftVoterRequest,
+    UnregisterBrokerRequest, UnregisterControllerRequest,
+    add_raft_voter_request::Listener,
+    alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
+    describe_log_dirs_request::DescribableLogDirTopic,
+    describe_log_dirs_response::DescribeLogDirsResult,
 };
 use uuid::Uuid;
 
-use crate::client::{Client, Error, Node, ResponseError, To, check};
+use crate::client::{
+    Client, Error, Node, ResponseError, To, TopicPartition, check, indexes_by_topic, text, topic_name,
+};
 
 /// The running nodes, by id.
 pub async fn alive(client: &mut Client) -> Result<BTreeMap<i32, Node>, Error> {
@@ -19,8 +25,36 @@ pub async fn alive(client: &mut Client) -> Result<BTreeMap<i32, Node>, Error> {
 
 /// The log dirs of a broker, with all their partitions.
 pub async fn log_dirs(client: &mut Client, broker: i32) -> Result<Vec<DescribeLogDirsResult>, Error> {
-    let response = client.call(To::Node(broker), |_| DescribeLogDirsRequest::default().with_topics(None)).await?;
+    log_dirs_with(client, broker, None).await
+}
+
+/// The log dirs of a broker, with these partitions or with all.
+pub async fn log_dirs_with(
+    client: &mut Client,
+    broker: i32,
+    partitions: Option<&[TopicPartition]>,
+) -> Result<Vec<DescribeLogDirsResult>, Error> {
+    let topic = |(name, indexes)| DescribableLogDirTopic::default().with_topic(name).with_partitions(indexes);
+    let topics = partitions.map(|partitions| indexes_by_topic(partitions).map(topic).collect());
+    let response = client.call(To::Node(broker), |_| DescribeLogDirsRequest::default().with_topics(topics)).await?;
     check(response.error_code, None).map(|()| response.results)
+}
+
+/// Starts to move a replica to another log dir of its broker. The broker's refusal is not retried.
+pub async fn move_replica(
+    client: &mut Client,
+    broker: i32,
+    partition: &TopicPartition,
+    dir: &str,
+) -> Result<(), Error> {
+    let topic = AlterReplicaLogDirTopic::default()
+        .with_name(topic_name(&partition.topic))
+        .with_partitions(vec![partition.partition]);
+    let dir = AlterReplicaLogDir::default().with_path(text(dir)).with_topics(vec![topic]);
+    let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
+    let attempt = async |client: &mut Client| client.call(To::Node(broker), |_| request.clone()).await;
+    let results = client.operation("alterReplicaLogDirs", attempt).await?.results;
+    results.iter().flat_map(|topic| &topic.partitions).try_for_each(|result| check(result.error_code, None))
 }
 
 /// Removes a broker from the metadata, even if it has the only replica of a partition.
@@ -38,6 +72,21 @@ pub async fn unregister_controller(client: &mut Client, id: i32) -> Result<(), E
     let done = client.operation("unregisterController", async |client| {
         let response =
             client.call(To::Controller, |_| UnregisterControllerRequest::default().with_controller_id(id)).await?;
+        check(response.error_code, response.error_message.as_ref())
+    });
+    done.await
+}
+
+/// Makes a controller a voter (KIP-853).
+pub async fn add_voter(client: &mut Client, id: i32, directory_id: Uuid, listeners: &[Listener]) -> Result<(), Error> {
+    let done = client.operation("addRaftVoter", async |client| {
+        let request = AddRaftVoterRequest::default()
+            .with_cluster_id(None)
+            .with_timeout_ms(30_000)
+            .with_voter_id(id)
+            .with_voter_directory_id(directory_id)
+            .with_listeners(listeners.to_vec());
+        let response = client.call(To::Controller, |_| request).await?;
         check(response.error_code, response.error_message.as_ref())
     });
     done.await

@@ -1,46 +1,65 @@
 //! Lists, describes and deletes groups, and reads and commits their offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::{
     messages::{
         ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, ConsumerProtocolSubscription, DeleteGroupsRequest,
-        DescribeGroupsRequest, ListGroupsRequest, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
+        DescribeGroupsRequest, LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest, OffsetCommitResponse,
+        OffsetDeleteRequest, OffsetFetchRequest,
         consumer_group_describe_response::Assignment,
+        describe_groups_response::DescribedGroup,
+        leave_group_request::MemberIdentity,
         list_groups_response::ListedGroup,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
+        offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
         offset_fetch_request::OffsetFetchRequestGroup,
     },
     protocol::{Decodable, StrBytes},
 };
 use milena_protocol::guard;
 
-use crate::client::{Client, Coordinated, Error, ResponseError, To, TopicPartition, by_topic, check, text, topic_name};
+use crate::client::{
+    Client, Coordinated, Error, Outcome, ResponseError, To, TopicPartition, by_topic, check, indexes_by_topic, text,
+    topic_name,
+};
 
 /// Types of groups, as tools show them.
 pub const GROUP_TYPES: [&str; 4] = ["Classic", "Consumer", "Share", "Streams"];
+/// The first version of OffsetFetch with several groups in a request.
+const BATCHING_VERSION: i16 = 8;
+const GROUPS_PER_REQUEST: usize = 500;
 
 /// Lists the groups of all brokers, sorted by id. `states` and `types` filter them, unless they are empty.
 pub async fn list(client: &mut Client, states: &[&str], types: &[&str]) -> Result<Vec<ListedGroup>, Error> {
     let brokers: Vec<i32> = client.cluster().await?.nodes.keys().copied().collect();
-    let texts = |list: &[&str]| list.iter().map(|word| text(word)).collect::<Vec<StrBytes>>();
     let mut groups = Vec::new();
     for broker in brokers {
-        let mut used_version = 0;
-        let request = |version| {
-            used_version = version;
-            let request = ListGroupsRequest::default();
-            let request = if version < 4 { request } else { request.with_states_filter(texts(states)) };
-            if version < 5 { request } else { request.with_types_filter(texts(types)) }
-        };
-        let response = client.call(To::Node(broker), request).await?;
-        check(response.error_code, None)?;
-        check_filters(used_version, states, types)?;
-        groups.extend(response.groups);
+        groups.extend(list_on(client, broker, states, types).await?);
     }
     merge_listings(&mut groups);
     Ok(groups)
+}
+
+/// Like [`list`], for the groups that one broker coordinates.
+pub async fn list_on(
+    client: &mut Client,
+    broker: i32,
+    states: &[&str],
+    types: &[&str],
+) -> Result<Vec<ListedGroup>, Error> {
+    let texts = |list: &[&str]| list.iter().map(|word| text(word)).collect::<Vec<StrBytes>>();
+    let mut used_version = 0;
+    let request = |version| {
+        used_version = version;
+        let request = ListGroupsRequest::default();
+        let request = if version < 4 { request } else { request.with_states_filter(texts(states)) };
+        if version < 5 { request } else { request.with_types_filter(texts(types)) }
+    };
+    let response = client.call(To::Node(broker), request).await?;
+    check(response.error_code, None)?;
+    check_filters(used_version, states, types).map(|()| response.groups)
 }
 
 /// Sorts the groups of several brokers by id, and keeps each once. While a coordinator moves, two brokers may list a
@@ -188,6 +207,32 @@ async fn describe_classic(client: &mut Client, coordinator: i32, id: &str) -> Re
     })
 }
 
+/// Sends DescribeGroups. Up to version 5, the response has the client's authorized operations for a group of any type.
+pub async fn describe_with_operations(client: &mut Client, id: &str) -> Result<Option<DescribedGroup>, Error> {
+    let coordinator = client.coordinator(Coordinated::Group, id).await?;
+    let request = |version| {
+        DescribeGroupsRequest::default()
+            .with_groups(vec![text(id).into()])
+            .with_include_authorized_operations(version >= 3)
+    };
+    let entry = client.call_up_to(To::Node(coordinator), 5, request).await?.groups.pop();
+    entry.map(|entry| check(entry.error_code, None).map(|()| entry)).transpose()
+}
+
+/// Removes the members of a group. A member that has left in the meantime is no error.
+pub async fn remove_members(client: &mut Client, group: &Group) -> Result<(), Error> {
+    let members = group.members.iter().map(|member| match &member.instance_id {
+        Some(instance_id) => MemberIdentity::default().with_group_instance_id(Some(text(instance_id))),
+        None => MemberIdentity::default().with_member_id(text(&member.id)),
+    });
+    let request = LeaveGroupRequest::default().with_group_id(text(&group.id).into()).with_members(members.collect());
+
+    let response = client.call(To::Node(group.coordinator), |_| request).await?;
+    check(response.error_code, None)?;
+    let codes = response.members.iter().map(|member| member.error_code);
+    codes.filter(|code| *code != ResponseError::UnknownMemberId.code()).try_for_each(|code| check(code, None))
+}
+
 /// Deletes a group of any kind that has no members.
 pub async fn delete(client: &mut Client, id: &str) -> Result<(), Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
@@ -235,6 +280,9 @@ impl Committed {
 /// The next offset to read in each partition.
 pub type Positions = BTreeMap<TopicPartition, Committed>;
 
+/// Each committed offset with the metadata that its consumer has added.
+pub type Commits = BTreeMap<TopicPartition, (Committed, String)>;
+
 /// The committed offsets of a group.
 pub async fn committed(client: &mut Client, id: &str) -> Result<Positions, Error> {
     fetch_offsets(client, id, false).await
@@ -247,77 +295,121 @@ pub(crate) async fn stable_offsets(client: &mut Client, id: &str) -> Result<Posi
 
 async fn fetch_offsets(client: &mut Client, id: &str, require_stable: bool) -> Result<Positions, Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
-    let request = |version| {
-        let request = OffsetFetchRequest::default().with_require_stable(require_stable && version >= 7);
-        if version < 8 {
-            return request.with_group_id(text(id).into()).with_topics(None);
-        }
-        let group = OffsetFetchRequestGroup::default().with_group_id(text(id).into()).with_topics(None);
-        request.with_groups(vec![group])
-    };
-    let response = client.call(To::Node(coordinator), request).await?;
-    check(response.error_code, None)?;
-    let mut offsets = BTreeMap::new();
-    let mut add = |topic: &str, partition: i32, offset: i64, epoch: i32, error: i16| {
-        check(error, None)?;
-        if offset >= 0 {
-            let committed = Committed { offset, leader_epoch: Some(epoch).filter(|epoch| *epoch >= 0) };
-            offsets.insert(TopicPartition::new(topic, partition), committed);
-        }
-        Ok::<(), Error>(())
-    };
-    for topic in &response.topics {
-        for entry in &topic.partitions {
-            add(
-                &topic.name,
-                entry.partition_index,
-                entry.committed_offset,
-                entry.committed_leader_epoch,
-                entry.error_code,
-            )?;
-        }
+    let commits = commits_on(client, coordinator, &[id], require_stable).await?.pop();
+    let commits = commits.map_or(Ok(Commits::new()), |(_, commits)| commits)?;
+    Ok(commits.into_iter().map(|(partition, (committed, _))| (partition, committed)).collect())
+}
+
+/// Requests all offsets of these groups from their coordinator. Without `require_stable`, an open transaction causes no
+/// error, and its offsets are not among them.
+pub async fn commits_on(
+    client: &mut Client,
+    coordinator: i32,
+    mut groups: &[&str],
+    require_stable: bool,
+) -> Result<Vec<(String, Outcome<Commits>)>, Error> {
+    // The responses for one group and for several have the same fields in different types.
+    macro_rules! commits_in {
+        ($response:expr) => {
+            check($response.error_code, None).and_then(|()| {
+                let mut commits = Commits::new();
+                for topic in &$response.topics {
+                    for entry in &topic.partitions {
+                        check(entry.error_code, None)?;
+                        if entry.committed_offset >= 0 {
+                            let leader_epoch = Some(entry.committed_leader_epoch).filter(|epoch| *epoch >= 0);
+                            let committed = Committed { offset: entry.committed_offset, leader_epoch };
+                            let metadata = entry.metadata.as_deref().unwrap_or_default().to_owned();
+                            commits
+                                .insert(TopicPartition::new(&topic.name, entry.partition_index), (committed, metadata));
+                        }
+                    }
+                }
+                Ok(commits)
+            })
+        };
     }
-    for group in &response.groups {
-        check(group.error_code, None)?;
-        for topic in &group.topics {
-            for entry in &topic.partitions {
-                add(
-                    &topic.name,
-                    entry.partition_index,
-                    entry.committed_offset,
-                    entry.committed_leader_epoch,
-                    entry.error_code,
-                )?;
+
+    let mut results = Vec::new();
+    while let Some(first) = groups.first() {
+        let mut count = 1;
+        let request = |version| {
+            let request = OffsetFetchRequest::default().with_require_stable(require_stable && version >= 7);
+            if version < BATCHING_VERSION {
+                return request.with_group_id(text(first).into()).with_topics(None);
             }
+            count = groups.len().min(GROUPS_PER_REQUEST);
+            let entry = |id: &&str| OffsetFetchRequestGroup::default().with_group_id(text(id).into()).with_topics(None);
+            request.with_groups(groups[..count].iter().map(entry).collect())
+        };
+        let response = client.call(To::Node(coordinator), request).await?;
+        if response.groups.is_empty() {
+            results.push(((*first).to_owned(), commits_in!(response)));
         }
+        results.extend(response.groups.iter().map(|group| (group.group_id.to_string(), commits_in!(group))));
+        groups = &groups[count..];
     }
-    Ok(offsets)
+    Ok(results)
 }
 
 /// Commits offsets for a group without members.
 pub async fn commit(client: &mut Client, id: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Error> {
+    let commits =
+        offsets.iter().map(|(partition, offset)| (partition.clone(), (Committed::at(*offset), String::new())));
+    commit_with_metadata(client, id, &commits.collect()).await
+}
+
+/// Like [`commit`], with the metadata of each offset.
+pub async fn commit_with_metadata(client: &mut Client, id: &str, commits: &Commits) -> Result<(), Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
-    let positions = offsets.iter().map(|(partition, offset)| (partition.clone(), Committed::at(*offset))).collect();
-    check_commit(&client.call(To::Node(coordinator), |_| commit_request(id, &positions)).await?)
+    let commits = commits.iter().map(|(partition, (committed, metadata))| (partition, (*committed, metadata.as_str())));
+    check_commit(&client.call(To::Node(coordinator), |_| commit_request(id, commits)).await?)
+}
+
+/// Deletes committed offsets.
+pub async fn delete_offsets(
+    client: &mut Client,
+    id: &str,
+    partitions: &BTreeSet<TopicPartition>,
+) -> Result<BTreeMap<TopicPartition, Outcome>, Error> {
+    let coordinator = client.coordinator(Coordinated::Group, id).await?;
+    let topics = indexes_by_topic(partitions).map(|(name, indexes)| {
+        let partitions =
+            indexes.into_iter().map(|index| OffsetDeleteRequestPartition::default().with_partition_index(index));
+        OffsetDeleteRequestTopic::default().with_name(name).with_partitions(partitions.collect())
+    });
+    let request = OffsetDeleteRequest::default().with_group_id(text(id).into()).with_topics(topics.collect());
+
+    let response = client.call(To::Node(coordinator), |_| request).await?;
+    check(response.error_code, None)?;
+    let outcomes = response.topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|it| (TopicPartition::new(&topic.name, it.partition_index), check(it.error_code, None)))
+    });
+    Ok(outcomes.collect())
 }
 
 /// An OffsetCommit request that names no member.
-pub(crate) fn commit_request(id: &str, positions: &Positions) -> OffsetCommitRequest {
-    let topic = |(name, partitions): (&str, Vec<(i32, &Committed)>)| {
-        let entry = |(index, position): (i32, &Committed)| {
+pub(crate) fn commit_request<'a>(
+    id: &str,
+    commits: impl Iterator<Item = (&'a TopicPartition, (Committed, &'a str))>,
+) -> OffsetCommitRequest {
+    let topics = by_topic(commits).into_iter().map(|(name, commits)| {
+        let partitions = commits.into_iter().map(|(index, (committed, metadata))| {
             OffsetCommitRequestPartition::default()
                 .with_partition_index(index)
-                .with_committed_offset(position.offset)
-                .with_committed_leader_epoch(position.leader_epoch.unwrap_or(-1))
-                .with_committed_metadata(Some(StrBytes::new()))
-        };
-        let partitions = partitions.into_iter().map(entry).collect();
-        OffsetCommitRequestTopic::default().with_name(topic_name(name)).with_partitions(partitions)
-    };
+                .with_committed_offset(committed.offset)
+                .with_committed_leader_epoch(committed.leader_epoch.unwrap_or(-1))
+                .with_committed_metadata(Some(text(metadata)))
+        });
+        OffsetCommitRequestTopic::default().with_name(topic_name(name)).with_partitions(partitions.collect())
+    });
     OffsetCommitRequest::default()
         .with_group_id(text(id).into())
         .with_generation_id_or_member_epoch(-1)
-        .with_topics(by_topic(positions).into_iter().map(topic).collect())
+        .with_topics(topics.collect())
 }
 
 /// Returns the first error in an OffsetCommit response.

@@ -5,14 +5,14 @@ use kafka_protocol::messages::{
     describe_quorum_request::{PartitionData as Partition, TopicData as Topic},
 };
 
-use crate::client::{Client, Error, Servers, To, check, topic_name};
+use crate::client::{Client, Error, check, topic_name};
 
 /// The leader, the voters and the observers of the metadata log.
 pub async fn describe(client: &mut Client) -> Result<DescribeQuorumResponse, Error> {
     let topic = Topic::default()
         .with_topic_name(topic_name("__cluster_metadata"))
         .with_partitions(vec![Partition::default().with_partition_index(0)]);
-    let to = if client.servers() == Servers::Controllers { To::Controller } else { To::Any };
+    let to = client.any_active();
     let response = client.call(to, |_| DescribeQuorumRequest::default().with_topics(vec![topic])).await?;
     check(response.error_code, response.error_message.as_ref())?;
     for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {

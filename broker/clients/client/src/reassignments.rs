@@ -1,6 +1,6 @@
 //! The replicas and leaders of partitions, and how they change (KIP-455, KIP-460).
 //!
-//! All functions but [`elect_leaders`] retry their request as [`Client::operation`] does.
+//! All functions but [`elect_leaders`] and [`ongoing_among`] retry their request as [`Client::operation`] does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,10 +8,11 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest, ListPartitionReassignmentsRequest,
     alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
     elect_leaders_request::TopicPartitions,
+    list_partition_reassignments_request::ListPartitionReassignmentsTopics,
     metadata_response::MetadataResponsePartition,
 };
 
-use crate::client::{Client, Error, ResponseError, To, TopicPartition, by_topic, check, topic_name};
+use crate::client::{Client, Error, ResponseError, To, TopicPartition, by_topic, check, indexes_by_topic, topic_name};
 
 /// The replicas of partitions, the preferred leader first.
 pub type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
@@ -35,13 +36,24 @@ pub struct Reassignment {
 
 /// Lists the reassignments in progress.
 pub async fn ongoing(client: &mut Client) -> Result<Ongoing, Error> {
-    let listed = client.operation("listPartitionReassignments", async |client| {
-        let response =
-            client.call(To::Controller, |_| ListPartitionReassignmentsRequest::default().with_topics(None)).await?;
-        check(response.error_code, response.error_message.as_ref()).map(|()| response.topics)
-    });
+    client.operation("listPartitionReassignments", async |client| ongoing_among(client, None, 60_000).await).await
+}
+
+/// Lists the reassignments of these partitions, or of all.
+pub async fn ongoing_among(
+    client: &mut Client,
+    partitions: Option<&[TopicPartition]>,
+    timeout_ms: i32,
+) -> Result<Ongoing, Error> {
+    let topic =
+        |(name, indexes)| ListPartitionReassignmentsTopics::default().with_name(name).with_partition_indexes(indexes);
+    let topics = partitions.map(|partitions| indexes_by_topic(partitions).map(topic).collect());
+    let request = ListPartitionReassignmentsRequest::default().with_topics(topics).with_timeout_ms(timeout_ms);
+    let response = client.call(To::Controller, |_| request).await?;
+    check(response.error_code, response.error_message.as_ref())?;
+
     let mut ongoing = Ongoing::new();
-    for topic in listed.await? {
+    for topic in response.topics {
         for entry in topic.partitions {
             let [replicas, adding, removing] =
                 [entry.replicas, entry.adding_replicas, entry.removing_replicas].map(ids);
@@ -124,14 +136,8 @@ pub async fn elect_leaders(
     kind: i8,
     partitions: Option<&[TopicPartition]>,
 ) -> Result<Elections, Error> {
-    let topics = partitions.map(|partitions| {
-        let topics = by_topic(partitions.iter().map(|partition| (partition, ())));
-        let topic = |(name, partitions): (&str, Vec<(i32, ())>)| {
-            let partitions = partitions.into_iter().map(|(index, ())| index).collect();
-            TopicPartitions::default().with_topic(topic_name(name)).with_partitions(partitions)
-        };
-        topics.into_iter().map(topic).collect()
-    });
+    let topic = |(name, indexes)| TopicPartitions::default().with_topic(name).with_partitions(indexes);
+    let topics = partitions.map(|partitions| indexes_by_topic(partitions).map(topic).collect());
     let request =
         ElectLeadersRequest::default().with_election_type(kind).with_topic_partitions(topics).with_timeout_ms(30_000);
     let response = client.call(To::Controller, |_| request).await?;

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use milena_protocol::{
     BatchError, BatchHeader, BatchView, Codec, TimestampType,
     compression::decompress_into,
+    control_record::ControlRecordType,
     legacy::MessageView,
     records::{Header, Headers, records},
 };
@@ -13,6 +14,8 @@ use crate::client::Error;
 
 /// Maximum size of one batch after decompression.
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
+/// The same limit for a control batch, which has one small record.
+const MARKER_BYTES_MAX: usize = 16 << 20;
 
 /// A record batch, or a message of the old formats.
 pub enum Batch<'a> {
@@ -93,6 +96,16 @@ impl<'a> Batch<'a> {
             Self::Current(batch) => batch.crc_is_valid(),
             Self::Old(message) => message.crc_is_valid(),
         }
+    }
+
+    /// The type of a control batch. `None` for data, and for a marker that compaction has emptied.
+    pub fn marker(&self) -> Result<Option<ControlRecordType>, Error> {
+        if !self.header().attributes.is_control() {
+            return Ok(None);
+        }
+        let mut scratch = Vec::new();
+        let first = self.records_up_to(MARKER_BYTES_MAX, &mut scratch)?.next().transpose()?;
+        Ok(first.and_then(|record| ControlRecordType::parse(record.key?)))
     }
 
     /// The records. Compressed records are decompressed into `scratch`.

@@ -2,13 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::{
-    IncrementalAlterConfigsRequest,
-    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
-};
-
 use crate::{
-    client::{Client, Error, ResponseError, Servers, To, TopicPartition, by_topic, check, text},
+    client::{Client, Error, TopicPartition, by_topic},
+    configs::{Resource, alter},
     reassignments::{Assignment, Ongoing},
 };
 
@@ -56,55 +52,12 @@ pub async fn list_replicas(client: &mut Client, transfers: &Transfers) -> Result
         let (leaders, followers) = (list(|it| &it.sources), list(|it| &it.destinations));
         alter(
             client,
-            Resource::Topic(topic),
+            &Resource::topic(topic),
             &[(LEADER_REPLICAS, Some(&leaders)), (FOLLOWER_REPLICAS, Some(&followers))],
         )
         .await?;
     }
     Ok(())
-}
-
-/// A config resource.
-#[derive(Debug, Clone, Copy)]
-pub enum Resource<'a> {
-    /// The topic of this name.
-    Topic(&'a str),
-    /// The broker with this id, which must be running.
-    Broker(i32),
-}
-
-/// Sets keys, and deletes those without a value.
-pub async fn alter(client: &mut Client, resource: Resource<'_>, changes: &[(&str, Option<&str>)]) -> Result<(), Error> {
-    // Kafka's tool retries only a request that has not reached its node.
-    let at_once = |error: Error| {
-        if error.code.is_none_or(|it| it == ResponseError::NotController) { error } else { error.at_once() }
-    };
-    let attempt = async |client: &mut Client| try_to_alter(client, resource, changes).await.map_err(at_once);
-    client.operation("incrementalAlterConfigs", attempt).await
-}
-
-/// One attempt of [`alter`].
-pub async fn try_to_alter(
-    client: &mut Client,
-    resource: Resource<'_>,
-    changes: &[(&str, Option<&str>)],
-) -> Result<(), Error> {
-    let (resource_type, name, to) = match resource {
-        Resource::Topic(name) => (2, text(name), To::Any),
-        Resource::Broker(id) => (4, text(&id.to_string()), To::Node(id)),
-    };
-    let to = if client.servers() == Servers::Controllers { To::Controller } else { to };
-    let configs = changes.iter().map(|(key, value)| {
-        AlterableConfig::default()
-            .with_name(text(key))
-            .with_config_operation(value.is_none().into())
-            .with_value(value.map(text))
-    });
-    let resource = AlterConfigsResource::default().with_resource_type(resource_type).with_resource_name(name);
-    let request =
-        IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(configs.collect())]);
-    let entries = client.call(to, |_| request).await?.responses;
-    entries.iter().try_for_each(|entry| check(entry.error_code, entry.error_message.as_ref()))
 }
 
 #[cfg(test)]

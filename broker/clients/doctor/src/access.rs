@@ -2,11 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::{
-    DescribeClusterRequest, DescribeTransactionsRequest, HeartbeatRequest, MetadataRequest,
-    metadata_request::MetadataRequestTopic,
-};
-use milena_client::{Client, Error, ResponseError, Settings, To, check, text, topic_name};
+use milena_client::{Client, Error, ResponseError, Settings, To, access, transactions};
 
 use crate::{
     CLIENT_ID,
@@ -20,8 +16,6 @@ const READ: i32 = 1 << 3;
 const WRITE: i32 = 1 << 4;
 const DESCRIBE: i32 = 1 << 8;
 const DESCRIBE_CONFIGS: i32 = 1 << 10;
-/// The first version of Metadata with authorized operations.
-const OPERATIONS_VERSION: i16 = 8;
 
 /// A client's permissions on a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +37,7 @@ pub(crate) async fn examine(client: &mut Client, principal: &str, application: &
     }
 
     for group in std::mem::take(&mut application.groups) {
-        match may_read_group(client, &group).await {
+        match access::may_read_group(client, &group, CLIENT_ID).await {
             Ok(true) => application.groups.push(group),
             Ok(false) => {
                 let commands = [allow(principal, "Read", "group", &group), matching("group", &group)];
@@ -72,12 +66,7 @@ pub(crate) async fn examine(client: &mut Client, principal: &str, application: &
 
 /// Checks the permissions that an admin tool, such as the doctor, needs on the cluster.
 pub(crate) async fn examine_cluster(client: &mut Client, principal: &str, report: &mut Report) {
-    let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-    let allowed = client.call(To::Any, |_| request).await.and_then(|response| {
-        check(response.error_code, response.error_message.as_ref()).map(|()| response.cluster_authorized_operations)
-    });
-
-    let findings = allowed.map(|allowed| {
+    let findings = access::cluster_operations(client).await.map(|allowed| {
         let mut seen = Observations::default();
         for (bit, operation) in [(DESCRIBE, "Describe"), (DESCRIBE_CONFIGS, "DescribeConfigs")] {
             if allowed & bit == 0 {
@@ -105,20 +94,8 @@ pub(crate) fn principal(properties: &BTreeMap<String, String>, settings: &Settin
 }
 
 async fn topic_access(client: &mut Client, name: &str) -> Result<TopicAccess, Error> {
-    let request = |version| {
-        let request = MetadataRequest::default();
-        // An older broker may create a topic that the request names.
-        if version < OPERATIONS_VERSION {
-            return request.with_topics(Some(Vec::new()));
-        }
-        request
-            .with_topics(Some(vec![MetadataRequestTopic::default().with_name(Some(topic_name(name)))]))
-            .with_allow_auto_topic_creation(false)
-            .with_include_topic_authorized_operations(true)
-    };
-    let response = client.call(To::Any, request).await?;
-
-    let entry = response.topics.first().ok_or_else(|| Error::new(ResponseError::UnsupportedVersion, None))?;
+    let topics = access::topic_operations(client, Some(name)).await?;
+    let entry = topics.first().ok_or_else(|| Error::new(ResponseError::UnsupportedVersion, None))?;
     match ResponseError::try_from_code(entry.error_code) {
         None => Ok(TopicAccess::Operations(entry.topic_authorized_operations)),
         Some(ResponseError::TopicAuthorizationFailed) => Ok(TopicAccess::Hidden),
@@ -127,21 +104,10 @@ async fn topic_access(client: &mut Client, name: &str) -> Result<TopicAccess, Er
     }
 }
 
-/// Sends a heartbeat of an unknown member, because every broker checks authorization first. FindCoordinator would
-/// create `__consumer_offsets`.
-async fn may_read_group(client: &mut Client, group: &str) -> Result<bool, Error> {
-    let request = HeartbeatRequest::default()
-        .with_group_id(text(group).into())
-        .with_member_id(text(CLIENT_ID))
-        .with_generation_id(-1);
-    Ok(client.call(To::Any, |_| request).await?.error_code != ResponseError::GroupAuthorizationFailed.code())
-}
-
 /// Sends DescribeTransactions to any broker, which checks authorization first. InitProducerId would fence the running
 /// producer.
 async fn may_describe_transactions(client: &mut Client, id: &str) -> Result<bool, Error> {
-    let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
-    let states = client.call(To::Any, |_| request).await?.transaction_states;
+    let states = transactions::describe_on(client, To::Any, &[id]).await?;
     Ok(states.iter().all(|state| state.error_code != ResponseError::TransactionalIdAuthorizationFailed.code()))
 }
 

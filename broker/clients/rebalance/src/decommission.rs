@@ -9,8 +9,9 @@ use kafka_protocol::messages::describe_quorum_response::ReplicaState;
 use milena_client::{
     Client, Error, ResponseError, To,
     amounts::{counted, size},
-    brokers, quorum,
-    throttles::{Resource, alter},
+    brokers,
+    configs::{Resource, alter},
+    quorum,
 };
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -129,7 +130,7 @@ impl Decommission {
     /// Keeps new partitions off the broker.
     async fn cordon(&self, client: &mut Client) -> Result<(), Error> {
         if self.state == Some(State::Open) {
-            alter(client, Resource::Broker(self.id), &[(CORDONED_LOG_DIRS, Some("*"))]).await?;
+            alter(client, &Resource::broker(self.id), &[(CORDONED_LOG_DIRS, Some("*"))]).await?;
         }
         Ok(())
     }

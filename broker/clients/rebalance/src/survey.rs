@@ -5,11 +5,12 @@ use std::{
     path::Path,
 };
 
-use kafka_protocol::messages::{
-    ApiKey, DescribeConfigsRequest, MetadataResponse, describe_configs_request::DescribeConfigsResource,
-    describe_configs_response::DescribeConfigsResourceResult, describe_log_dirs_response::DescribeLogDirsResult,
+use kafka_protocol::messages::{ApiKey, MetadataResponse, describe_log_dirs_response::DescribeLogDirsResult};
+use milena_client::{
+    Client, Error, ResponseError, To, TopicPartition, brokers,
+    configs::{self, Config, Detail, Resource},
+    reassignments,
 };
-use milena_client::{Client, Error, ResponseError, To, TopicPartition, brokers, check, reassignments, text};
 
 use crate::{
     layout::{Broker, Layout, Partition, State},
@@ -168,24 +169,10 @@ async fn cordoned(client: &mut Client, id: i32) -> Result<String, Error> {
 }
 
 /// Reads some configs of a broker.
-pub(crate) async fn configs(
-    client: &mut Client,
-    id: i32,
-    keys: &[&str],
-) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(4)
-        .with_resource_name(text(&id.to_string()))
-        .with_configuration_keys(Some(keys.iter().map(|key| text(key)).collect()));
-    let response =
-        client.call(To::Node(id), |_| DescribeConfigsRequest::default().with_resources(vec![resource])).await?;
-    response.results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_ref()))?;
-    Ok(response
-        .results
-        .into_iter()
-        .flat_map(|result| result.configs)
-        .filter(|entry| keys.contains(&&*entry.name))
-        .collect())
+pub(crate) async fn configs(client: &mut Client, id: i32, keys: &[&str]) -> Result<Vec<Config>, Error> {
+    let mut entries = configs::describe(client, &Resource::broker(id), Detail::Keys(keys)).await??;
+    entries.retain(|entry| keys.contains(&&*entry.name));
+    Ok(entries)
 }
 
 /// Returns how many bytes a broker may receive, or `None` if none of its log dirs accepts new replicas.
@@ -208,6 +195,8 @@ fn available_space(dirs: &[DescribeLogDirsResult], cordoned: &str, keep_free_per
 
 #[cfg(test)]
 mod tests {
+    use milena_client::text;
+
     use super::*;
 
     #[test]

@@ -6,12 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource};
 use milena_client::{
-    Client, Error, ResponseError, To,
+    Client, Error, ResponseError,
+    configs::{Detail, Resource, alter, describe_topics, try_to_alter},
     reassignments::{self, Assignment, Ongoing},
-    text,
-    throttles::{self, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS, Resource},
+    throttles::{self, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS},
 };
 
 use crate::{
@@ -86,7 +85,7 @@ pub(crate) async fn remove(client: &mut Client, plan: &Plan) -> Result<(), Error
     }
     for topic in unneeded {
         let lists = [(LEADER_REPLICAS, None), (FOLLOWER_REPLICAS, None)];
-        unless_deleted(throttles::alter(client, Resource::Topic(topic), &lists).await)?;
+        unless_deleted(alter(client, &Resource::topic(topic), &lists).await)?;
     }
     Ok(())
 }
@@ -110,8 +109,7 @@ async fn set_rates(client: &mut Client, rate: Option<&str>, done: &mut BTreeSet<
     let attempt = async |client: &mut Client| {
         for id in refresh_brokers(client).await? {
             if !done.contains(&id) {
-                throttles::try_to_alter(client, Resource::Broker(id), &[(LEADER_RATE, rate), (FOLLOWER_RATE, rate)])
-                    .await?;
+                try_to_alter(client, &Resource::broker(id), &[(LEADER_RATE, rate), (FOLLOWER_RATE, rate)]).await??;
                 done.insert(id);
             }
         }
@@ -123,19 +121,12 @@ async fn set_rates(client: &mut Client, rate: Option<&str>, done: &mut BTreeSet<
 async fn throttled(client: &mut Client) -> Result<Throttled, Error> {
     let described = client.operation("describeConfigs", async |client| {
         let topics = client.topics(None, false).await?;
-        let resources = topics.keys().map(|name| {
-            DescribeConfigsResource::default()
-                .with_resource_type(2)
-                .with_resource_name(text(name))
-                .with_configuration_keys(Some(vec![text(LEADER_REPLICAS), text(FOLLOWER_REPLICAS)]))
-        });
-        let request = DescribeConfigsRequest::default().with_resources(resources.collect());
-        client.call(To::Any, |_| request).await
+        describe_topics(client, topics.keys(), Detail::Keys(&[LEADER_REPLICAS, FOLLOWER_REPLICAS])).await
     });
 
     // A topic that is deleted, or that this user may not see, has no entries.
     let mut throttled = Throttled::default();
-    for result in described.await?.results {
+    for result in described.await? {
         let lists: Vec<&str> =
             result.configs.iter().filter_map(|entry| entry.value.as_deref()).map(str::trim).collect();
         if lists.contains(&"*") {

@@ -4,8 +4,7 @@ mod sink;
 
 use std::path::PathBuf;
 
-use milena_client::records::Batch;
-use milena_protocol::{TopicPartition, control_record::ControlRecordType};
+use milena_protocol::TopicPartition;
 use milena_storage::quarantine::{Fate, Quarantined, Sieve};
 
 use crate::{
@@ -151,7 +150,7 @@ impl Log {
                 if !batch.crc_is_valid() {
                     return Err(corrupt(position));
                 }
-                sieve.note(number, &batch.header(), marker(&batch)?);
+                sieve.note(number, &batch.header(), batch.marker()?);
                 (number, position) = (number + 1, position + batch.header().size_in_bytes() as u64);
             }
             if position < segment.length && Some(path) != self.segments.last() {
@@ -160,13 +159,4 @@ impl Log {
         }
         Ok(sieve)
     }
-}
-
-fn marker(batch: &Batch<'_>) -> Result<Option<ControlRecordType>, End> {
-    if !batch.header().attributes.is_control() {
-        return Ok(None);
-    }
-    let mut scratch = Vec::new();
-    let first = batch.records(&mut scratch)?.next().transpose()?;
-    Ok(first.and_then(|record| ControlRecordType::parse(record.key?)))
 }

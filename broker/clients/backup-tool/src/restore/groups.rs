@@ -4,20 +4,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::OffsetCommitRequest;
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use milena_backup::manifest::GroupOffsets;
 use milena_client::restore::State;
-use milena_client::{Client, Coordinated, To, amounts::counted, check, groups, text, topic_name};
+use milena_client::{
+    Client, Coordinated, TopicPartition,
+    amounts::counted,
+    groups::{self, Commits, Committed},
+};
 
 use super::Options;
 use super::plan::PlannedTopic;
 use crate::error::Error;
 use crate::output::{Progress, say, some};
 use crate::run::fetch_offsets;
-
-/// The last version with names of topics.
-const COMMIT_VERSION_MAX: i16 = 9;
 
 /// One group's offsets, by topic.
 type Offsets = BTreeMap<String, GroupOffsets>;
@@ -45,7 +44,9 @@ impl Groups {
         let count = offsets.len();
         for (done, (group, wanted)) in offsets.iter_mut().enumerate() {
             progress.show(|| format!("Checked {done} of {count} groups."));
-            for (topic, index) in committed(client, group).await.map_err(|error| about(group, &error))? {
+            for TopicPartition { topic, partition: index } in
+                committed(client, group).await.map_err(|error| about(group, &error))?
+            {
                 if let Some(partitions) = wanted.get_mut(&topic).filter(|_| begun.contains(&*topic)) {
                     partitions.remove(&index);
                 }
@@ -92,11 +93,8 @@ impl Groups {
         let mut progress = Progress::new();
         for (done, (group, offsets)) in self.offsets.iter().enumerate() {
             progress.show(|| format!("Committed the offsets of {done} of {} groups.", self.offsets.len()));
-            let attempt = async |client: &mut Client| {
-                let coordinator = To::Node(client.coordinator(Coordinated::Group, group).await?);
-                let response = client.call_up_to(coordinator, COMMIT_VERSION_MAX, |_| request(group, offsets)).await?;
-                response.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|it| check(it.error_code, None))
-            };
+            let commits = commits(offsets);
+            let attempt = async |client: &mut Client| groups::commit_with_metadata(client, group, &commits).await;
             client.operation("offsetCommit", attempt).await.map_err(|error| about(group, &error))?;
         }
         Ok(())
@@ -104,27 +102,22 @@ impl Groups {
 }
 
 /// The partitions for which a group has an offset.
-async fn committed(client: &mut Client, group: &str) -> Result<Vec<(String, i32)>, milena_client::Error> {
+async fn committed(client: &mut Client, group: &str) -> Result<Vec<TopicPartition>, milena_client::Error> {
     let attempt = async |client: &mut Client| {
         let coordinator = client.coordinator(Coordinated::Group, group).await?;
-        fetch_offsets(client, coordinator, &[group]).await?.pop().map_or(Ok(Vec::new()), |(_, offsets)| offsets)
+        fetch_offsets(client, coordinator, &[group]).await?.pop().map_or(Ok(Commits::new()), |(_, offsets)| offsets)
     };
-    Ok(client.operation("offsetFetch", attempt).await?.into_iter().map(|(topic, index, _)| (topic, index)).collect())
+    Ok(client.operation("offsetFetch", attempt).await?.into_keys().collect())
 }
 
 /// The offsets have no leader epoch, because the restored batches get new epochs.
-fn request(group: &str, offsets: &Offsets) -> OffsetCommitRequest {
-    let topics = offsets.iter().map(|(topic, partitions)| {
-        let partitions = partitions.iter().map(|(index, committed)| {
-            OffsetCommitRequestPartition::default()
-                .with_partition_index(*index)
-                .with_committed_offset(committed.offset)
-                .with_committed_metadata(Some(text(&committed.metadata)))
-        });
-        OffsetCommitRequestTopic::default().with_name(topic_name(topic)).with_partitions(partitions.collect())
+fn commits(offsets: &Offsets) -> Commits {
+    let commits = offsets.iter().flat_map(|(topic, partitions)| {
+        partitions
+            .iter()
+            .map(|(index, it)| (TopicPartition::new(topic, *index), (Committed::at(it.offset), it.metadata.clone())))
     });
-    let request = OffsetCommitRequest::default().with_group_id(text(group).into());
-    request.with_generation_id_or_member_epoch(-1).with_topics(topics.collect())
+    commits.collect()
 }
 
 fn about(group: &str, error: &milena_client::Error) -> Error {

@@ -6,14 +6,17 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::FetchResponse;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use milena_backup::chunk::Extent;
 use milena_backup::manifest::Manifest;
 use milena_backup::partition::Fetch;
-use milena_client::{Client, To, check, topic_name};
+use milena_client::{
+    Client, Isolation, check,
+    fetch::{self, NAMES_VERSION, Position},
+};
 use tokio::time::{Duration, sleep};
+use uuid::Uuid;
 
 use super::brokers::Brokers;
 use super::topics::{Layout, Led, fail};
@@ -21,8 +24,6 @@ use super::writer::Writer;
 use crate::error::Error;
 use crate::output::now;
 
-/// The last version with names of topics, and the first in which a leader reports a diverging log.
-const VERSION: i16 = 12;
 /// Maximum size of all brokers' responses together, unless a batch is larger.
 const RESPONSES_BYTES: i32 = 24 << 20;
 const RESPONSE_BYTES_MAX: i32 = 8 << 20;
@@ -55,10 +56,16 @@ pub(super) async fn fetch_once(
         return Ok(false);
     }
 
-    let bytes_max = (RESPONSES_BYTES / by_leader.len() as i32).min(RESPONSE_BYTES_MAX);
+    let request = fetch::Fetch {
+        max_bytes: (RESPONSES_BYTES / by_leader.len() as i32).min(RESPONSE_BYTES_MAX),
+        min_bytes: 1,
+        max_wait_ms: WAIT_MS,
+        version_max: NAMES_VERSION,
+        ..fetch::Fetch::new(PARTITION_BYTES_MAX, Isolation::Uncommitted)
+    };
     let call = async |client: &mut Client, id, wanted: &Wanted<'_>| {
-        let response = client.call_up_to(To::Node(id), VERSION, |version| request(wanted, bytes_max, version)).await?;
-        check(response.error_code, None)?;
+        let positions: Vec<_> = wanted.iter().map(position).collect();
+        let response = request.send(client, id, &positions).await?;
         // A broker ignores the connection for this long, which could exceed the timeout of the next request.
         sleep(Duration::from_millis(response.throttle_time_ms.clamp(0, 60_000) as u64)).await;
         Ok(response)
@@ -135,21 +142,12 @@ fn take_response<'a>(
     taken
 }
 
-fn request(wanted: &Wanted<'_>, bytes_max: i32, version: i16) -> FetchRequest {
-    let partition = |(led, fetch): &(Led<'_>, Fetch)| {
-        FetchPartition::default()
-            .with_partition(led.index)
-            .with_current_leader_epoch(led.leader.epoch)
-            .with_fetch_offset(fetch.offset)
-            .with_last_fetched_epoch(if version == VERSION { fetch.last_fetched_epoch } else { -1 })
-            .with_partition_max_bytes(PARTITION_BYTES_MAX)
-    };
-    let topics = wanted.chunk_by(|(one, _), (next, _)| one.topic == next.topic).map(|partitions| {
-        let topic = FetchTopic::default().with_topic(topic_name(partitions[0].0.topic));
-        topic.with_partitions(partitions.iter().map(partition).collect())
-    });
-    let request = FetchRequest::default().with_max_wait_ms(WAIT_MS).with_min_bytes(1).with_max_bytes(bytes_max);
-    request.with_topics(topics.collect())
+fn position<'a>((led, fetch): &(Led<'a>, Fetch)) -> Position<'a> {
+    Position {
+        leader_epoch: led.leader.epoch,
+        last_fetched_epoch: fetch.last_fetched_epoch,
+        ..Position::new(led.topic, Uuid::nil(), led.index, fetch.offset)
+    }
 }
 
 #[cfg(test)]
@@ -158,6 +156,7 @@ mod tests {
     use milena_backup::manifest::Topic;
     use milena_backup::partition::Partition;
     use milena_client::Leader;
+    use milena_client::topic_name;
 
     use super::*;
 

@@ -6,21 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{ListGroupsRequest, OffsetFetchRequest, offset_fetch_request::OffsetFetchRequestGroup};
-use kafka_protocol::protocol::StrBytes;
 use milena_backup::manifest::{CommittedOffset, Manifest};
-use milena_client::{Client, Coordinated, Error, GroupKind, To, check, text};
+use milena_client::{
+    Client, Coordinated, Error, GroupKind, Outcome, TopicPartition,
+    groups::{Commits, Committed, commits_on, list_on},
+};
 
 use super::brokers::Brokers;
-
-/// The first version with several groups in a request.
-const BATCHING_VERSION: i16 = 8;
-/// The last version with names of topics.
-const VERSION_MAX: i16 = 9;
-const GROUPS_PER_REQUEST: usize = 500;
-
-/// The offsets of one group: topic, partition and offset.
-pub(crate) type Offsets = Vec<(String, i32, CommittedOffset)>;
 
 /// The groups to read, with their coordinators.
 #[derive(Debug, Default)]
@@ -71,7 +63,7 @@ impl Groups {
                 match offsets {
                     Ok(offsets) => _ = read.insert(group, offsets),
                     // ListGroups shows all groups to a user with Describe on the cluster.
-                    Err(error) if is_denied(&error) => _ = read.insert(group, Vec::new()),
+                    Err(error) if is_denied(&error) => _ = read.insert(group, Commits::new()),
                     Err(error) => _ = self.error.get_or_insert(about(&group, error)),
                 }
             }
@@ -79,10 +71,10 @@ impl Groups {
 
         manifest.topics.values_mut().for_each(|topic| topic.groups.retain(|group, _| !read.contains_key(group)));
         for (group, offsets) in read {
-            for (topic, index, committed) in offsets {
+            for (TopicPartition { topic, partition: index }, (Committed { offset, .. }, metadata)) in offsets {
                 let topic = manifest.topics.get_mut(&topic).filter(|it| (index as usize) < it.partitions.len());
                 if let Some(topic) = topic {
-                    topic.groups.entry(group.clone()).or_default().insert(index, committed);
+                    topic.groups.entry(group.clone()).or_default().insert(index, CommittedOffset { offset, metadata });
                 }
             }
         }
@@ -90,10 +82,7 @@ impl Groups {
 
     async fn list(&mut self, brokers: &mut Brokers) {
         let all = brokers.ids().await.map_err(|error| self.error.get_or_insert(error)).unwrap_or_default();
-        let call = async |client: &mut Client, id, _: &i32| {
-            let response = client.call(To::Node(id), |_| ListGroupsRequest::default()).await?;
-            check(response.error_code, None).map(|()| response.groups)
-        };
+        let call = async |client: &mut Client, id, _: &i32| list_on(client, id, &[], &[]).await;
         for (id, listed) in brokers.call_each(all.into_iter().map(|id| (id, id)), call).await {
             let listed = listed.map_err(|error| self.error.get_or_insert(error)).unwrap_or_default();
             let with_offsets = listed.iter().filter(|group| GroupKind::of(group) != GroupKind::Share);
@@ -102,60 +91,19 @@ impl Groups {
     }
 }
 
-/// Requests all offsets of these groups from their coordinator. Offsets of open transactions are not among them.
+/// Requests all offsets of these groups from their coordinator. A group that does not exist has none.
 pub(crate) async fn fetch_offsets(
     client: &mut Client,
     coordinator: i32,
-    mut groups: &[&str],
-) -> Result<Vec<(String, Result<Offsets, Error>)>, Error> {
-    // The responses for one group and for several have the same fields in different types.
-    macro_rules! offsets_in {
-        ($response:expr) => {{
-            let partitions = $response.topics.iter().flat_map(|it| it.partitions.iter().map(|one| (&it.name, one)));
-            let entries = partitions.map(|(topic, it)| {
-                (&***topic, it.partition_index, it.committed_offset, it.metadata.as_ref(), it.error_code)
-            });
-            offsets($response.error_code, entries)
-        }};
-    }
-
-    let mut results = Vec::new();
-    while let Some(first) = groups.first() {
-        let mut count = 1;
-        let request = |version| {
-            if version < BATCHING_VERSION {
-                return OffsetFetchRequest::default().with_group_id(text(first).into()).with_topics(None);
-            }
-            count = groups.len().min(GROUPS_PER_REQUEST);
-            let entry = |id: &&str| OffsetFetchRequestGroup::default().with_group_id(text(id).into()).with_topics(None);
-            OffsetFetchRequest::default().with_groups(groups[..count].iter().map(entry).collect())
-        };
-        let response = client.call_up_to(To::Node(coordinator), VERSION_MAX, request).await?;
-        if response.groups.is_empty() {
-            results.push(((*first).to_owned(), offsets_in!(response)));
+    groups: &[&str],
+) -> Result<Vec<(String, Outcome<Commits>)>, Error> {
+    let mut results = commits_on(client, coordinator, groups, false).await?;
+    for (_, commits) in &mut results {
+        if commits.as_ref().is_err_and(|error| error.is(ResponseError::GroupIdNotFound)) {
+            *commits = Ok(Commits::new());
         }
-        results.extend(response.groups.iter().map(|group| (group.group_id.to_string(), offsets_in!(group))));
-        groups = &groups[count..];
     }
     Ok(results)
-}
-
-fn offsets<'a>(
-    error_code: i16,
-    entries: impl Iterator<Item = (&'a str, i32, i64, Option<&'a StrBytes>, i16)>,
-) -> Result<Offsets, Error> {
-    if error_code != ResponseError::GroupIdNotFound.code() {
-        check(error_code, None)?;
-    }
-    let mut offsets = Vec::new();
-    for (topic, index, offset, metadata, error_code) in entries {
-        check(error_code, None)?;
-        if offset >= 0 {
-            let metadata = metadata.map(ToString::to_string).unwrap_or_default();
-            offsets.push((topic.to_owned(), index, CommittedOffset { offset, metadata }));
-        }
-    }
-    Ok(offsets)
 }
 
 fn is_denied(error: &Error) -> bool {
@@ -164,6 +112,6 @@ fn is_denied(error: &Error) -> bool {
 
 fn about(group: &str, error: Error) -> Error {
     // FindCoordinator may return an empty message.
-    let reason = error.code.map_or(error.message, |code| Error::new(code, None).message);
-    Error { message: format!("group {group:.200}: {reason}"), ..error }
+    let error = error.with_default_message();
+    Error { message: format!("group {group:.200}: {error}"), ..error }
 }

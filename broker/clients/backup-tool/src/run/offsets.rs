@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::ListOffsetsRequest;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use milena_backup::manifest::{Loss, Manifest};
 use milena_backup::partition::ChainEnd;
-use milena_client::{Client, Error, To, check, timestamp, topic_name};
+use milena_client::{Client, Error, Isolation, OffsetQuery, TopicPartition, timestamp};
 use milena_protocol::Offset;
 
 use super::brokers::Brokers;
@@ -62,20 +60,22 @@ async fn list<'a>(
         }
     }
 
-    let call = async |client: &mut Client, id, partitions: &Vec<Led<'_>>| {
-        let response = client.call(To::Node(id), |_| request(partitions, time)).await?;
-        let topics = response.topics.into_iter();
-        let by_index = |partitions: Vec<_>| partitions.into_iter().map(result_of).collect::<BTreeMap<_, _>>();
-        Ok(topics.map(|topic| (topic.name.to_string(), by_index(topic.partitions))).collect::<BTreeMap<_, _>>())
+    let call = async |client: &mut Client, id, partitions: &Vec<Led<'a>>| {
+        let query = |led: &Led<'a>| OffsetQuery {
+            topic: led.topic,
+            partition: led.index,
+            leader_epoch: led.leader.epoch,
+            time,
+        };
+        let queries: Vec<_> = partitions.iter().map(query).collect();
+        client.offsets_on(id, &queries, Isolation::Uncommitted, 0).await
     };
     let unavailable = Error::new(ResponseError::OffsetNotAvailable, Some("The leader has returned no offset"));
     let mut offsets = Vec::new();
     for (partitions, response) in brokers.call_each(by_leader, call).await {
         for led in partitions {
-            let result = response.as_ref().and_then(|topics| {
-                let found = topics.get(led.topic).and_then(|partitions| partitions.get(&led.index));
-                found.ok_or(&unavailable)?.as_ref()
-            });
+            let name = TopicPartition::new(led.topic, led.index);
+            let result = response.as_ref().and_then(|found| found.get(&name).ok_or(&unavailable)?.as_ref());
             match (result, manifest.partition_mut(led.topic, led.index)) {
                 (Ok(offset), _) if *offset >= 0 => offsets.push((led, *offset)),
                 (result, Some(partition)) => fail(partition, "Describe", result.err().unwrap_or(&unavailable), now()),
@@ -84,22 +84,4 @@ async fn list<'a>(
         }
     }
     offsets
-}
-
-fn result_of(
-    response: kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse,
-) -> (i32, Result<Offset, Error>) {
-    (response.partition_index, check(response.error_code, None).map(|()| response.offset))
-}
-
-fn request(partitions: &[Led<'_>], time: i64) -> ListOffsetsRequest {
-    let partition = |led: &Led<'_>| {
-        let partition = ListOffsetsPartition::default().with_partition_index(led.index);
-        partition.with_current_leader_epoch(led.leader.epoch).with_timestamp(time)
-    };
-    let topics = partitions.chunk_by(|one, next| one.topic == next.topic).map(|partitions| {
-        let topic = ListOffsetsTopic::default().with_name(topic_name(partitions[0].topic));
-        topic.with_partitions(partitions.iter().map(partition).collect())
-    });
-    ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics.collect())
 }

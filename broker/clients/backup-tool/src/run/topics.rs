@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource};
 use milena_backup::manifest::{Manifest, Topic};
 use milena_backup::partition::Partition;
-use milena_client::{Client, Error, Leader, ResponseError, To, check, pattern::Pattern, text};
+use milena_client::{
+    Client, Error, Leader, ResponseError, To, check,
+    configs::{Detail, describe_topics},
+    pattern::Pattern,
+};
 use milena_mirror::configs::{EFFECTIVE, described};
 use milena_protocol::{LeaderEpoch, Timestamp, kafka_uuid};
 use uuid::Uuid;
@@ -17,7 +20,6 @@ use crate::output::{now, warn};
 const BROKERS_TOPICS: [&str; 4] =
     [OFFSETS_TOPIC, "__transaction_state", "__share_group_state", "__remote_log_metadata"];
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
-const TOPIC_RESOURCE: i8 = 2;
 const TOPICS_PER_REQUEST: usize = 200;
 
 #[derive(Debug)]
@@ -92,8 +94,7 @@ impl Layout {
     }
 
     async fn of_broker(client: &mut Client, to: To, selection: &Selection) -> Result<Self, Error> {
-        let response =
-            client.call(to, |_| kafka_protocol::messages::MetadataRequest::default().with_topics(None)).await?;
+        let response = client.metadata_on(to).await?;
         let Some(cluster_id) = response.cluster_id.filter(|_| !response.brokers.is_empty()) else {
             return Err(Error::new(
                 ResponseError::LeaderNotAvailable,
@@ -209,14 +210,8 @@ impl Layout {
 pub(super) async fn read_configs(client: &mut Client, manifest: &mut Manifest) -> Result<(), Error> {
     let names: Vec<String> = manifest.topics.keys().cloned().collect();
     for names in names.chunks(TOPICS_PER_REQUEST) {
-        let resource = |name: &String| {
-            let resource = DescribeConfigsResource::default().with_resource_type(TOPIC_RESOURCE);
-            resource.with_resource_name(text(name)).with_configuration_keys(None)
-        };
-        let request = DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect());
-        let attempt = async |client: &mut Client| client.call(To::Any, |_| request.clone()).await;
-
-        for result in client.operation("describeConfigs", attempt).await?.results {
+        let attempt = async |client: &mut Client| describe_topics(client, names, Detail::All).await;
+        for result in client.operation("describeConfigs", attempt).await? {
             let Some(topic) = manifest.topics.get_mut(&*result.resource_name) else { continue };
             if let Err(error) = check(result.error_code, None) {
                 let now = now();

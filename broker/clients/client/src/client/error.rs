@@ -18,6 +18,9 @@ pub struct Error {
     pub is_retriable: bool,
 }
 
+/// A broker's decision about one item of a request. The request itself has succeeded.
+pub type Outcome<T = ()> = Result<T, Error>;
+
 impl Error {
     /// The error for this code, with the broker's message or Kafka's default message.
     pub fn new(code: ResponseError, message: Option<&str>) -> Self {
@@ -56,6 +59,19 @@ impl Error {
     #[must_use]
     pub fn at_once(self) -> Self {
         Self { is_retriable: false, ..self }
+    }
+
+    /// Makes a broker's error final, unless the controller has moved. Kafka's tools retry a change only then, or if it
+    /// has not reached its node.
+    #[must_use]
+    pub fn unless_moved(self) -> Self {
+        if self.code.is_none() || self.is(ResponseError::NotController) { self } else { self.at_once() }
+    }
+
+    /// Replaces a broker's message with Kafka's default message for the code.
+    #[must_use]
+    pub fn with_default_message(self) -> Self {
+        self.code.map_or(self, |code| Self::new(code, None))
     }
 
     /// Whether the error has this code.

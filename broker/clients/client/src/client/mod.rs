@@ -4,7 +4,7 @@
 //! [`Client::call`] sends single requests to the node that [`To`] names. Nodes, the controller, coordinators and
 //! partition leaders are looked up when they are needed, and again after an error that says that they have changed.
 //!
-//! Both are generic, and have over a hundred callers. Their work is therefore in functions that return a `BoxFuture`, which are
+//! Both are generic, and have many callers. Their work is therefore in functions that return a `BoxFuture`, which are
 //! compiled once, in this crate.
 
 mod address;
@@ -33,15 +33,16 @@ use milena_net::kafka::{self, RequestError};
 use tokio::time::{Instant, sleep, timeout_at};
 
 pub use address::{Address, addresses};
-pub use error::{Error, check};
+pub use error::{Error, Outcome, check};
 pub use kafka_protocol::ResponseError;
-pub use partitions::{ListedOffset, TopicPartition, by_topic, timestamp};
+pub use partitions::{Isolation, ListedOffset, OffsetQuery, TopicPartition, by_topic, timestamp};
 pub use settings::Settings;
 pub use topics::{Leader, Topic, Topics};
 
 pub(crate) use error::check_text;
 pub(crate) use link::Link;
 pub(crate) use own::OwnRequest;
+pub(crate) use partitions::{Offsets, indexes_by_topic, settle};
 pub(crate) use restores::RESTORE_VERSION;
 
 use connection::{Connection, failed};
@@ -148,6 +149,11 @@ impl Client {
     /// The kind of the bootstrap servers.
     pub fn servers(&self) -> Servers {
         self.servers
+    }
+
+    /// The destination of a request that any broker serves, but only the active one among controllers.
+    pub(crate) fn any_active(&self) -> To {
+        if self.servers == Servers::Controllers { To::Controller } else { To::Any }
     }
 
     pub(crate) fn settings(&self) -> &Settings {
@@ -316,13 +322,23 @@ impl Client {
     /// # Errors
     /// No server responds. The errors of single topics are in the response.
     pub async fn metadata(&mut self, topics: Option<&[&str]>) -> Result<MetadataResponse, Error> {
-        self.fetch_metadata(topics, false).await
+        self.fetch_metadata(To::Any, topics, false).await
     }
 
-    async fn fetch_metadata(&mut self, topics: Option<&[&str]>, may_create: bool) -> Result<MetadataResponse, Error> {
+    /// Requests the metadata of all topics, as this node knows them.
+    pub async fn metadata_on(&mut self, to: To) -> Result<MetadataResponse, Error> {
+        self.fetch_metadata(to, None, false).await
+    }
+
+    async fn fetch_metadata(
+        &mut self,
+        to: To,
+        topics: Option<&[&str]>,
+        may_create: bool,
+    ) -> Result<MetadataResponse, Error> {
         let topic = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let topics = topics.map(|names| names.iter().map(topic).collect::<Vec<_>>());
-        self.call(To::Any, |version| {
+        self.call(to, |version| {
             let request = MetadataRequest::default().with_topics(topics);
             // Before version 4, only the broker decides whether to create a missing topic.
             if version < 4 { request } else { request.with_allow_auto_topic_creation(may_create) }

@@ -6,10 +6,9 @@ use std::{
 };
 
 use kafka_protocol::messages::{
-    ListOffsetsRequest, MetadataResponse,
+    ListOffsetsRequest, MetadataResponse, TopicName,
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
 };
-use kafka_protocol::protocol::Request;
 
 use super::{Client, Error, ResponseError, To, check, leader, topic_name};
 
@@ -44,6 +43,23 @@ pub fn by_topic<'a, T>(
     topics
 }
 
+/// The indexes of these partitions, by topic.
+pub(crate) fn indexes_by_topic<'a>(
+    partitions: impl IntoIterator<Item = &'a TopicPartition>,
+) -> impl Iterator<Item = (TopicName, Vec<i32>)> {
+    let topics = by_topic(partitions.into_iter().map(|partition| (partition, ()))).into_iter();
+    topics.map(|(name, entries)| (topic_name(name), entries.into_iter().map(|(index, ())| index).collect()))
+}
+
+/// Where a partition ends for a reader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Isolation {
+    /// At the high watermark.
+    Uncommitted = 0,
+    /// At the last stable offset. A Fetch response then lists the aborted transactions.
+    Committed = 1,
+}
+
 /// The special timestamps of ListOffsets.
 pub mod timestamp {
     /// The end of the partition.
@@ -56,6 +72,27 @@ pub mod timestamp {
 
 /// The result of ListOffsets for one partition: the offset, or -1 if there is none.
 pub type ListedOffset = Result<i64, Error>;
+
+/// A leader's result for each partition.
+pub(crate) type Offsets = BTreeMap<TopicPartition, ListedOffset>;
+
+/// One partition of a ListOffsets request.
+#[derive(Debug, Clone, Copy)]
+pub struct OffsetQuery<'a> {
+    pub topic: &'a str,
+    pub partition: i32,
+    /// A leader of another epoch refuses the query. With -1 it does not check.
+    pub leader_epoch: i32,
+    /// Milliseconds since 1970, or a special [`timestamp`].
+    pub time: i64,
+}
+
+impl<'a> OffsetQuery<'a> {
+    /// A query for a leader of any epoch.
+    pub fn new(partition: &'a TopicPartition, time: i64) -> Self {
+        Self { topic: &partition.topic, partition: partition.partition, leader_epoch: -1, time }
+    }
+}
 
 impl Client {
     /// Keeps only the partitions that have a leader.
@@ -151,24 +188,38 @@ impl Client {
         }
     }
 
-    /// Sends a request to one of several leaders. A retriable error is stored in `retriable_error`, so that the caller can
-    /// continue with the other leaders.
-    ///
-    /// # Errors
-    /// The request fails with an error that is not retriable.
-    pub async fn call_leader<R: Request>(
+    /// Sends ListOffsets to one leader. The queries of a topic must be adjacent. `timeout_ms` limits a lookup in remote
+    /// storage; with 0 the broker uses its own limit.
+    pub async fn offsets_on(
         &mut self,
         leader: i32,
-        request: R,
-        retriable_error: &mut Option<Error>,
-    ) -> Result<Option<R::Response>, Error> {
-        match self.call(To::Node(leader), |_| request).await {
-            Err(error) if error.is_retriable => {
-                *retriable_error = Some(error);
-                Ok(None)
+        queries: &[OffsetQuery<'_>],
+        isolation: Isolation,
+        timeout_ms: i32,
+    ) -> Result<BTreeMap<TopicPartition, ListedOffset>, Error> {
+        let topics = queries.chunk_by(|one, next| one.topic == next.topic).map(|queries| {
+            let partitions = queries.iter().map(|query| {
+                ListOffsetsPartition::default()
+                    .with_partition_index(query.partition)
+                    .with_current_leader_epoch(query.leader_epoch)
+                    .with_timestamp(query.time)
+            });
+            ListOffsetsTopic::default().with_name(topic_name(queries[0].topic)).with_partitions(partitions.collect())
+        });
+        let request = ListOffsetsRequest::default()
+            .with_replica_id((-1).into())
+            .with_isolation_level(isolation as i8)
+            .with_timeout_ms(timeout_ms)
+            .with_topics(topics.collect());
+
+        let mut offsets = Offsets::new();
+        for topic in self.call(To::Node(leader), |_| request).await?.topics {
+            for entry in &topic.partitions {
+                let offset = check(entry.error_code, None).map(|()| entry.offset);
+                offsets.insert(TopicPartition::new(&topic.name, entry.partition_index), offset);
             }
-            response => response.map(Some),
         }
+        Ok(offsets)
     }
 
     /// As [`Client::take_offsets`], but the error for an unfinished restore is final. A tool must not wait for hours.
@@ -177,7 +228,7 @@ impl Client {
         left: &mut BTreeMap<TopicPartition, i64>,
         offsets: &mut BTreeMap<TopicPartition, ListedOffset>,
     ) -> Result<(), Error> {
-        let error = match self.take_offsets(0, left, offsets).await {
+        let error = match self.take_offsets(Isolation::Uncommitted, left, offsets).await {
             Err(error) if error.is(ResponseError::OffsetNotAvailable) => error,
             outcome => return outcome,
         };
@@ -192,40 +243,43 @@ impl Client {
     /// Sends ListOffsets, and moves each partition that gets a final result from `left` to `offsets`.
     pub(crate) async fn take_offsets(
         &mut self,
-        isolation_level: i8,
+        isolation: Isolation,
         left: &mut BTreeMap<TopicPartition, i64>,
         offsets: &mut BTreeMap<TopicPartition, ListedOffset>,
     ) -> Result<(), Error> {
         let times = left.clone();
         let (leaders, mut retriable_error) = self.find_leaders(times.keys()).await?;
         for (leader, partitions) in leaders {
-            let topic = |(name, partitions): (&str, Vec<(i32, i64)>)| {
-                let partition =
-                    |(index, time)| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(time);
-                let partitions = partitions.into_iter().map(partition).collect();
-                ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(partitions)
-            };
-            let topics = by_topic(partitions.into_iter().map(|partition| (partition, times[partition])));
-            let request = ListOffsetsRequest::default()
-                .with_replica_id((-1).into())
-                .with_isolation_level(isolation_level)
-                .with_topics(topics.into_iter().map(topic).collect());
-            let Some(response) = self.call_leader(leader, request, &mut retriable_error).await? else { continue };
-            for topic in response.topics {
-                for entry in &topic.partitions {
-                    match check(entry.error_code, None) {
-                        Err(error) if error.is_retriable => retriable_error = Some(error),
-                        outcome => {
-                            let partition = TopicPartition::new(&topic.name, entry.partition_index);
-                            left.remove(&partition);
-                            offsets.insert(partition, outcome.map(|()| entry.offset));
-                        }
-                    }
-                }
-            }
+            let queries: Vec<_> = partitions.into_iter().map(|it| OffsetQuery::new(it, times[it])).collect();
+            let response = self.offsets_on(leader, &queries, isolation, 0).await;
+            retriable_error = settle(response, left, offsets)?.or(retriable_error);
         }
         retriable_error.map_or(Ok(()), Err)
     }
+}
+
+/// Moves each partition with a final result in a leader's response from `left` to `done`. Returns the last retriable
+/// error as a value, so that the caller can continue with the other leaders.
+pub(crate) fn settle(
+    response: Result<Offsets, Error>,
+    left: &mut BTreeMap<TopicPartition, i64>,
+    done: &mut Offsets,
+) -> Result<Option<Error>, Error> {
+    let outcomes = match response {
+        Err(error) if error.is_retriable => return Ok(Some(error)),
+        response => response?,
+    };
+    let mut retriable_error = None;
+    for (partition, outcome) in outcomes {
+        match outcome {
+            Err(error) if error.is_retriable => retriable_error = Some(error),
+            outcome => {
+                left.remove(&partition);
+                done.insert(partition, outcome);
+            }
+        }
+    }
+    Ok(retriable_error)
 }
 
 fn leader_in(metadata: &MetadataResponse, partition: &TopicPartition) -> Result<i32, Error> {

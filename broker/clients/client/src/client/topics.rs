@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
-use super::{Client, Error, ResponseError, check, cluster_of};
+use super::{Client, Error, ResponseError, To, check, cluster_of};
 
 /// The metadata or the error of each topic, by name.
 pub type Topics = BTreeMap<String, Result<Topic, Error>>;
@@ -31,7 +31,7 @@ pub struct Leader {
 impl Client {
     /// Describes these topics, or all topics, and updates the list of nodes from the same response.
     pub async fn topics(&mut self, names: Option<&[&str]>, may_create: bool) -> Result<Topics, Error> {
-        let response = self.fetch_metadata(names, may_create).await?;
+        let response = self.fetch_metadata(To::Any, names, may_create).await?;
         let cluster = cluster_of(&response);
         // A long-running tool must outlive the brokers that it was started with.
         for node in cluster.nodes.values() {

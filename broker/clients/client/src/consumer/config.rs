@@ -7,7 +7,7 @@ use milena_protocol::iso_duration;
 
 use super::assignor::Assignor;
 use crate::{
-    client::{Error, timestamp},
+    client::{Error, Isolation, timestamp},
     properties::Properties,
 };
 
@@ -43,6 +43,10 @@ pub(super) struct GroupConfig {
 }
 
 impl Config {
+    pub(super) fn isolation(&self) -> Isolation {
+        if self.reads_committed { Isolation::Committed } else { Isolation::Uncommitted }
+    }
+
     pub(super) fn read(properties: &Properties) -> Result<Self, Error> {
         properties.refuse_classes("interceptor.classes")?;
         let levels = [("read_committed", true), ("read_uncommitted", false)];

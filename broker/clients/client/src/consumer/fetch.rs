@@ -1,23 +1,17 @@
 //! One Fetch request, and the records of its response that a consumer may see.
 
-use std::{cmp::Reverse, collections::BTreeSet, ops::ControlFlow};
+use std::ops::ControlFlow;
 
-use kafka_protocol::messages::{
-    FetchRequest, FetchResponse,
-    fetch_request::{FetchPartition, FetchTopic},
-    fetch_response::PartitionData,
-};
-use milena_protocol::control_record::ControlRecordType;
+use kafka_protocol::messages::{FetchResponse, fetch_response::PartitionData};
+use uuid::Uuid;
 
 use super::config::Config;
 use crate::{
-    client::{Error, Link, TopicPartition, check, topic_name},
+    client::{Error, Link, TopicPartition, check},
+    fetch::{Batches, Fetch, NAMES_VERSION, Position},
     groups::{Committed, Positions},
-    records::{Batch, Record, corrupt},
+    records::{Record, corrupt},
 };
-
-/// The last version with names of topics, and the first in which a leader reports a diverging log.
-const VERSION_MAX: i16 = 12;
 
 /// A partition to fetch.
 pub(super) struct Wanted {
@@ -35,28 +29,19 @@ pub(super) struct Fetched {
 }
 
 pub(super) async fn fetch(node: i32, mut link: Link, wanted: Vec<Wanted>, config: Config) -> Fetched {
-    let request = |version| {
-        let fetch_partition = |it: &Wanted| {
-            FetchPartition::default()
-                .with_partition(it.partition.partition)
-                .with_current_leader_epoch(it.leader_epoch)
-                .with_fetch_offset(it.position.offset)
-                .with_last_fetched_epoch(it.position.leader_epoch.filter(|_| version == VERSION_MAX).unwrap_or(-1))
-                .with_partition_max_bytes(config.partition_bytes_max)
-        };
-        let topics = wanted.chunk_by(|one, next| one.partition.topic == next.partition.topic).map(|partitions| {
-            FetchTopic::default()
-                .with_topic(topic_name(&partitions[0].partition.topic))
-                .with_partitions(partitions.iter().map(fetch_partition).collect())
-        });
-        FetchRequest::default()
-            .with_max_wait_ms(config.fetch_wait.as_millis() as i32)
-            .with_min_bytes(config.fetch_bytes_min)
-            .with_max_bytes(config.fetch_bytes_max)
-            .with_isolation_level(config.reads_committed.into())
-            .with_topics(topics.collect())
+    let fetch = Fetch {
+        max_bytes: config.fetch_bytes_max,
+        min_bytes: config.fetch_bytes_min,
+        max_wait_ms: config.fetch_wait.as_millis() as i32,
+        ..Fetch::new(config.partition_bytes_max, config.isolation())
     };
-    let response = link.call(VERSION_MAX, config.fetch_wait, request).await;
+    let positions = wanted.iter().map(|Wanted { partition, position, leader_epoch }| Position {
+        leader_epoch: *leader_epoch,
+        last_fetched_epoch: position.leader_epoch.unwrap_or(-1),
+        ..Position::new(&partition.topic, Uuid::nil(), partition.partition, position.offset)
+    });
+    let positions: Vec<_> = positions.collect();
+    let response = link.call(NAMES_VERSION, config.fetch_wait, |version| fetch.request(&positions, version)).await;
     let response = response.and_then(|response| check(response.error_code, None).map(|()| response));
     Fetched { node, link, requested: wanted.into_iter().map(|it| (it.partition, it.position)).collect(), response }
 }
@@ -69,27 +54,17 @@ pub(super) fn read(
     config: &Config,
     mut take: impl FnMut(&Record<'_>) -> ControlFlow<()>,
 ) -> Result<ControlFlow<()>, Error> {
-    let mut aborts_ahead: Vec<_> =
-        partition_response.aborted_transactions.iter().flatten().filter(|_| config.reads_committed).collect();
-    aborts_ahead.sort_by_key(|aborted| Reverse(aborted.first_offset));
-    let mut aborted_producers = BTreeSet::new();
-    let (mut bytes, mut scratch) = (partition_response.records.as_deref().unwrap_or_default(), Vec::new());
-    while let Some(batch) = Batch::parse(bytes)? {
-        let header = batch.header();
-        bytes = &bytes[header.size_in_bytes()..];
+    let mut batches = Batches::new(partition_response);
+    let mut scratch = Vec::new();
+    while let Some(fetched) = batches.next_batch()? {
+        let (header, batch) = (fetched.header, fetched.view());
         if config.checks_crcs && !batch.crc_is_valid() {
             return Err(corrupt(format!("Record batch at offset {} has a wrong checksum", header.base_offset)));
         }
-        while let Some(aborted) = aborts_ahead.pop_if(|aborted| aborted.first_offset <= header.last_offset()) {
-            aborted_producers.insert(aborted.producer_id.0);
-        }
         let leader_epoch = Some(header.leader_epoch).filter(|epoch| *epoch >= 0);
         if header.attributes.is_control() {
-            let marker = batch.records(&mut scratch)?.next().transpose()?;
-            if marker.and_then(|marker| ControlRecordType::parse(marker.key?)) == Some(ControlRecordType::Abort) {
-                aborted_producers.remove(&header.producer_id);
-            }
-        } else if !(header.attributes.is_transactional() && aborted_producers.contains(&header.producer_id)) {
+            batch.marker()?;
+        } else if !(fetched.is_aborted && config.reads_committed) {
             for record in batch.records(&mut scratch)? {
                 let record = record?;
                 if record.offset >= position.offset {

@@ -150,7 +150,8 @@ impl Member {
         if self.config.commit_interval.is_none() || self.epoch == 0 || positions.is_empty() {
             return Ok(());
         }
-        let request = commit_request(&self.config.id, positions)
+        let commits = positions.iter().map(|(partition, position)| (partition, (*position, "")));
+        let request = commit_request(&self.config.id, commits)
             .with_generation_id_or_member_epoch(self.epoch)
             .with_member_id(self.id.clone())
             .with_group_instance_id(self.instance_id());

@@ -232,8 +232,7 @@ impl Consumer {
             }
         }
         let mut offsets = BTreeMap::new();
-        let listed =
-            self.client.take_offsets(self.config.reads_committed.into(), &mut self.resetting, &mut offsets).await;
+        let listed = self.client.take_offsets(self.config.isolation(), &mut self.resetting, &mut offsets).await;
         for (partition, offset) in offsets {
             let offset = offset.map_err(|error| error.about_topic(&partition.topic))?;
             if offset < 0 {

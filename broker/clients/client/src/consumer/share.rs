@@ -201,7 +201,9 @@ impl ShareConsumer {
                 (self.member_epoch, self.assignment) = Default::default();
                 Ok(())
             }
-            Some(ResponseError::GroupAuthorizationFailed) => with(format!("Not authorized to access group: {}", self.terms.group_id)),
+            Some(ResponseError::GroupAuthorizationFailed) => {
+                with(format!("Not authorized to access group: {}", self.terms.group_id))
+            }
             Some(ResponseError::UnsupportedVersion) => with(
                 "The cluster does not support the share group protocol. To use share groups, the cluster must have the \
                  share group protocol enabled."

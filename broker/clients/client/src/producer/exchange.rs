@@ -1,4 +1,4 @@
-//! The Produce requests of one round for one leader.
+//! Produce requests: those of one round for one leader, and one for a single batch.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -7,9 +7,10 @@ use kafka_protocol::messages::{
     ProduceRequest, ProduceResponse,
     produce_request::{PartitionProduceData, TopicProduceData},
 };
+use uuid::Uuid;
 
 use super::config::Config;
-use crate::client::{Error, Link, ResponseError, check, text, topic_name};
+use crate::client::{Client, Error, Link, ResponseError, To, TopicPartition, check, text, topic_name};
 
 /// The last version in which the client adds partitions to its transaction.
 const VERSION_MAX: i16 = 11;
@@ -30,17 +31,11 @@ pub(super) async fn exchange(
 ) -> Result<BatchResults, Error> {
     link.connect().await?;
     let request = |position: usize| {
-        let partition_data = windows.iter().filter_map(|(partition, window)| {
-            let data = PartitionProduceData::default().with_index(*partition as i32);
-            Some(data.with_records(Some(window.get(position)?.clone())))
-        });
-        let topic =
-            TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(partition_data.collect());
-        ProduceRequest::default()
+        let batches =
+            windows.iter().filter_map(|(partition, window)| Some((*partition as i32, window.get(position)?.clone())));
+        request(topic, Uuid::nil(), batches, timeout)
             .with_transactional_id(config.transactional_id.as_deref().map(|id| text(id).into()))
             .with_acks(config.acks)
-            .with_timeout_ms(timeout.as_millis() as i32)
-            .with_topic_data(vec![topic])
     };
     let requests: Vec<_> = (0..windows.values().map(Vec::len).max().unwrap_or_default()).map(request).collect();
     let mut responses = Vec::new();
@@ -51,6 +46,39 @@ pub(super) async fn exchange(
         (*partition, (0..window.len()).map(result).collect())
     });
     Ok(results.collect())
+}
+
+/// Sends one batch with `acks=all`, without a producer id. Returns its offset.
+pub async fn send_batch(
+    client: &mut Client,
+    leader: i32,
+    partition: &TopicPartition,
+    topic_id: Uuid,
+    batch: Bytes,
+    timeout: Duration,
+) -> Result<i64, Error> {
+    let request =
+        request(&partition.topic, topic_id, [(partition.partition, batch)].into_iter(), timeout).with_acks(-1);
+    let response = client.call(To::Node(leader), |_| request).await?;
+    let result = response.responses.iter().flat_map(|topic| &topic.partition_responses).next();
+    let result = result.ok_or_else(|| Error::new(ResponseError::UnknownServerError, None))?;
+    check(result.error_code, result.error_message.as_ref()).map(|()| result.base_offset)
+}
+
+/// The version decides whether the name or the id is sent.
+fn request(
+    topic: &str,
+    topic_id: Uuid,
+    batches: impl Iterator<Item = (i32, Bytes)>,
+    timeout: Duration,
+) -> ProduceRequest {
+    let partitions =
+        batches.map(|(index, batch)| PartitionProduceData::default().with_index(index).with_records(Some(batch)));
+    let topic = TopicProduceData::default()
+        .with_name(topic_name(topic))
+        .with_topic_id(topic_id)
+        .with_partition_data(partitions.collect());
+    ProduceRequest::default().with_timeout_ms(timeout.as_millis() as i32).with_topic_data(vec![topic])
 }
 
 fn result_in(response: &ProduceResponse, topic: &str, partition: usize) -> Result<(), Error> {

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::{
-    AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
-    add_partitions_to_txn_request::AddPartitionsToTxnTopic,
+    AddPartitionsToTxnRequest, EndTxnRequest, add_partitions_to_txn_request::AddPartitionsToTxnTopic,
 };
 
 use super::config::Config;
-use crate::client::{Client, Coordinated, Error, Link, To, check, text, topic_name};
+use crate::{
+    client::{Client, Coordinated, Error, Link, check, text, topic_name},
+    transactions::init_producer_id,
+};
 
 const ADD_PARTITIONS_VERSION_MAX: i16 = 3;
 const END_TXN_VERSION_MAX: i16 = 4;
@@ -23,16 +25,9 @@ pub(super) struct Identity {
 impl Identity {
     /// Sends InitProducerId. With a transactional id this aborts an open transaction.
     pub(super) async fn obtain(client: &mut Client, config: &Config) -> Result<Self, Error> {
-        let to = match &config.transactional_id {
-            Some(id) => To::Node(client.coordinator(Coordinated::Transaction, id).await?),
-            None => To::Any,
-        };
-        let request = InitProducerIdRequest::default()
-            .with_transactional_id(config.transactional_id.as_deref().map(|id| text(id).into()))
-            .with_transaction_timeout_ms(config.transaction_timeout.as_millis() as i32);
-        let response = client.call(to, |_| request).await?;
-        check(response.error_code, None)?;
-        Ok(Self { id: response.producer_id.0, epoch: response.producer_epoch })
+        let timeout_ms = config.transaction_timeout.as_millis() as i32;
+        let (id, epoch) = init_producer_id(client, config.transactional_id.as_deref(), timeout_ms).await?;
+        Ok(Self { id, epoch })
     }
 
     /// Adds partitions to the transaction, and begins one if none is open.

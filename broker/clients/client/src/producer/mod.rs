@@ -27,6 +27,7 @@ use crate::{
     properties::Properties,
 };
 use config::Config;
+pub use exchange::send_batch;
 use exchange::{Windows, exchange};
 use identity::Identity;
 use partitioner::Partitioner;

@@ -2,16 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::{
-    BrokerId, DescribeLogDirsRequest, ListOffsetsRequest, MetadataResponse,
-    describe_log_dirs_request::DescribableLogDirTopic,
-    describe_log_dirs_response::DescribeLogDirsResult,
-    list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-};
+use kafka_protocol::messages::{BrokerId, MetadataResponse, describe_log_dirs_response::DescribeLogDirsResult};
 use milena_client::{
-    Address, Client, Error, Node, ResponseError, To, TopicPartition,
+    Address, Client, Error, Isolation, Node, OffsetQuery, ResponseError, TopicPartition,
     activity::{Activity, TieredPartition, TopicRates},
-    by_topic, check, topic_name,
+    brokers::log_dirs_with,
+    by_topic, check,
 };
 use uuid::Uuid;
 
@@ -101,16 +97,11 @@ impl Layout {
 
     /// Returns the log dirs of each broker, with the replicas of the given topics or of all topics.
     pub(crate) async fn log_dirs(&self, pool: &Pool, topics: Option<&[&Topic]>) -> Each<Vec<DescribeLogDirsResult>> {
-        let entry = |topic: &&Topic| {
-            DescribableLogDirTopic::default()
-                .with_topic(topic_name(&topic.name))
-                .with_partitions(topic.partitions.keys().copied().collect())
-        };
-        let request = DescribeLogDirsRequest::default().with_topics(topics.map(|it| it.iter().map(entry).collect()));
+        let partitions: Option<Vec<_>> =
+            topics.map(|topics| topics.iter().flat_map(|it| it.all_partitions()).collect());
         let send_request = async |client: &mut Client, broker| {
             may_describe_cluster(pool)?;
-            let response = client.call(To::Node(broker), |_| request.clone()).await?;
-            check(response.error_code, None).map(|()| response.results)
+            log_dirs_with(client, broker, partitions.as_deref()).await
         };
         pool.read_each(self.brokers.keys().copied(), send_request).await
     }
@@ -237,25 +228,12 @@ async fn list_offsets(pool: &Pool, partitions: impl Iterator<Item = (i32, TopicP
     }
 
     let send_request = async |client: &mut Client, leader| {
-        let topics =
-            by_topic(led[&leader].iter().map(|partition| (partition, ()))).into_iter().map(|(name, entries)| {
-                let entry =
-                    |(index, ())| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(time);
-                ListOffsetsTopic::default()
-                    .with_name(topic_name(name))
-                    .with_partitions(entries.into_iter().map(entry).collect())
-            });
-        let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics.collect());
-        client.call(To::Node(leader), |_| request.with_timeout_ms(5000)).await
+        let queries: Vec<_> = led[&leader].iter().map(|partition| OffsetQuery::new(partition, time)).collect();
+        client.offsets_on(leader, &queries, Isolation::Uncommitted, 5000).await
     };
     let responses = pool.read_each(led.keys().copied(), send_request).await;
-
-    let mut offsets = Offsets::new();
-    for topic in responses.values().flatten().flat_map(|response| &response.topics) {
-        let entries = topic.partitions.iter().filter(|entry| entry.error_code == 0);
-        offsets.extend(entries.map(|entry| (TopicPartition::new(&topic.name, entry.partition_index), entry.offset)));
-    }
-    offsets
+    let results = responses.into_values().flatten().flatten();
+    results.filter_map(|(partition, offset)| Some((partition, offset.ok()?))).collect()
 }
 
 #[cfg(test)]

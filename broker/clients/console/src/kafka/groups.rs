@@ -10,13 +10,10 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use kafka_protocol::messages::{
-    DescribeGroupsRequest, ListGroupsRequest, describe_groups_response::DescribedGroup,
-    list_groups_response::ListedGroup,
-};
+use kafka_protocol::messages::{describe_groups_response::DescribedGroup, list_groups_response::ListedGroup};
 use milena_client::{
-    Client, Coordinated, Error, GroupKind, To, TopicPartition, by_topic, check,
-    groups::{Group, Member, merge_listings},
+    Client, Error, GroupKind, TopicPartition, by_topic,
+    groups::{Group, Member, describe_with_operations, list_on, merge_listings},
     lag::Standing,
     timestamp,
 };
@@ -36,10 +33,7 @@ pub(crate) struct Listing {
 }
 
 pub(crate) async fn list(pool: &Pool) -> Result<Listing, Error> {
-    let send_request = async |client: &mut Client, broker| {
-        let response = client.call(To::Node(broker), |_| ListGroupsRequest::default()).await?;
-        check(response.error_code, None).map(|()| response.groups)
-    };
+    let send_request = async |client: &mut Client, broker| list_on(client, broker, &[], &[]).await;
     let brokers = Layout::read(pool, Some(&[])).await?.brokers;
 
     let mut listing = Listing { groups: Vec::new(), failures: Vec::new() };
@@ -81,19 +75,10 @@ pub(crate) async fn describe(pool: &Pool, group: &ListedGroup) -> Result<Group, 
     read(pool, group, async |client| Box::pin(GroupKind::of(group).describe(client, &group.group_id)).await).await
 }
 
-/// Sends DescribeGroups. Up to version 5, the response has the user's authorized operations for a group of any type.
+/// Describes a group of any type, with the user's authorized operations.
 pub(crate) async fn describe_classic(pool: &Pool, group: &ListedGroup) -> Result<DescribedGroup, Error> {
-    let request = |version| {
-        let request = DescribeGroupsRequest::default().with_groups(vec![group.group_id.clone()]);
-        request.with_include_authorized_operations(version >= 3)
-    };
-    let send_request = async |client: &mut Client| {
-        let coordinator = client.coordinator(Coordinated::Group, &group.group_id).await?;
-        let mut response = client.call_up_to(To::Node(coordinator), 5, request).await?;
-        let entry = response.groups.pop().ok_or_else(|| missing("The group no longer exists."))?;
-        check(entry.error_code, None).map(|()| entry)
-    };
-    read(pool, group, send_request).await
+    let entry = read(pool, group, async |client| describe_with_operations(client, &group.group_id).await).await?;
+    entry.ok_or_else(|| missing("The group no longer exists."))
 }
 
 /// The columns of a group in the list of groups.

@@ -6,15 +6,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kafka_protocol::messages::{
-    FetchRequest, FetchResponse,
-    fetch_request::{FetchPartition, FetchTopic},
-    fetch_response::PartitionData,
-};
+use kafka_protocol::messages::{FetchResponse, fetch_response::PartitionData};
 use milena_client::{
-    Error, ResponseError, To, check,
-    records::{Batch, Record, Records, corrupt},
-    topic_name,
+    Error, Isolation, ResponseError, check,
+    fetch::{Batches, Fetch, Position},
+    records::{Record, Records, corrupt},
 };
 use milena_protocol::control_record::ControlRecordType;
 use tokio::time::sleep;
@@ -25,8 +21,6 @@ use crate::{pool::Pool, visit::missing};
 const FETCH_BYTES: i32 = 2 << 20;
 /// Maximum decompressed size of one batch, and the approximate limit for one step.
 const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
-/// The first version of Fetch and Produce that identifies topics by id.
-pub(super) const TOPIC_ID_VERSION: i16 = 13;
 const HEADERS_MAX: usize = 10_000;
 /// How long a page waits for a partition's new leader.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -35,7 +29,6 @@ const QUOTA_TIMEOUT: Duration = Duration::from_mins(1);
 pub(crate) const RETRY: Duration = Duration::from_millis(200);
 /// The marker that replaces a batch whose records cannot be read.
 const UNREADABLE: &str = "batch too large or corrupt";
-const ABORT_MARKER: &str = "abort marker";
 
 /// A range of offsets for each partition.
 pub(crate) type Ranges = BTreeMap<i32, Range<i64>>;
@@ -217,27 +210,11 @@ impl<'a> Reader<'a> {
         partitions: &[i32],
     ) -> Result<FetchResponse, Error> {
         let leader = leader.ok_or_else(|| Error::new(ResponseError::LeaderNotAvailable, None))?;
-        let request = |version| {
-            let fetch_partition = |index: &i32| {
-                FetchPartition::default()
-                    .with_partition(*index)
-                    .with_fetch_offset(self.left[index].start)
-                    .with_partition_max_bytes(self.partition_bytes)
-            };
-            let topic = FetchTopic::default().with_partitions(partitions.iter().map(fetch_partition).collect());
-            let topic = if version < TOPIC_ID_VERSION {
-                topic.with_topic(topic_name(&self.topic.name))
-            } else {
-                topic.with_topic_id(self.topic.id)
-            };
-            FetchRequest::default()
-                .with_max_bytes(FETCH_BYTES)
-                .with_isolation_level((!is_unstable).into())
-                .with_topics(vec![topic])
-        };
-
-        let response = pool.read(async |client| client.call(To::Node(leader), request).await).await?;
-        check(response.error_code, None).map(|()| response)
+        let isolation = if is_unstable { Isolation::Uncommitted } else { Isolation::Committed };
+        let fetch = Fetch { max_bytes: FETCH_BYTES, ..Fetch::new(self.partition_bytes, isolation) };
+        let position = |index: &i32| Position::new(&self.topic.name, self.topic.id, *index, self.left[index].start);
+        let positions: Vec<_> = partitions.iter().map(position).collect();
+        pool.read(async |client| fetch.send(client, leader, &positions).await).await
     }
 
     /// Passes the entries in `range` to `take`, and advances the start of `range` past each one.
@@ -249,38 +226,24 @@ impl<'a> Reader<'a> {
         take: &mut dyn FnMut(&Entry<'_>) -> Flow,
     ) -> Result<Flow, Error> {
         check(partition_response.error_code, None)?;
-        let (partition, mut bytes, mut scratch) =
-            (partition_response.partition_index, partition_response.records.as_deref().unwrap_or_default(), Vec::new());
-        // The producers and first offsets of the aborted transactions whose markers are still to come.
-        let mut aborted: BTreeSet<_> = partition_response
-            .aborted_transactions
-            .iter()
-            .flatten()
-            .map(|it| (it.producer_id.0, it.first_offset))
-            .collect();
-        while let Some(batch) = Batch::parse(bytes)?.filter(|_| !range.is_empty()) {
-            let header = batch.header();
-            bytes = bytes.get(header.size_in_bytes()..).unwrap_or_default();
-            let begun = aborted
-                .range((header.producer_id, i64::MIN)..=(header.producer_id, header.base_offset))
-                .next()
-                .copied();
-            let outcome = header.attributes.is_transactional().then(|| match begun {
+        let partition = partition_response.partition_index;
+        let mut batches = Batches::new(partition_response);
+        let mut scratch = Vec::new();
+        while let Some(batch) = batches.next_batch()?.filter(|_| !range.is_empty()) {
+            let header = batch.header;
+            let outcome = header.attributes.is_transactional().then(|| match batch.is_aborted {
                 _ if self.unstable.contains(&partition) => "undecided",
-                Some(_) => "aborted",
-                None => "committed",
+                true => "aborted",
+                false => "committed",
             });
 
-            let (records, unreadable) = match batch.records_up_to(DECOMPRESSED_BYTES_MAX, &mut scratch) {
+            let (records, unreadable) = match batch.view().records_up_to(DECOMPRESSED_BYTES_MAX, &mut scratch) {
                 Ok(records) => (records, None),
                 Err(_) => (stand_in(header.base_offset.max(range.start), header.max_timestamp), Some(UNREADABLE)),
             };
             for record in records {
                 let record = record?;
                 let marker = unreadable.or_else(|| header.attributes.is_control().then(|| marker(&record)));
-                if let (Some(ABORT_MARKER), Some(begun)) = (marker, begun) {
-                    aborted.remove(&begun);
-                }
                 if !range.contains(&record.offset) {
                     continue;
                 }
@@ -308,7 +271,7 @@ fn leaders(topic: &Topic) -> BTreeMap<i32, i32> {
 fn marker(control: &Record<'_>) -> &'static str {
     match control.key.and_then(ControlRecordType::parse) {
         Some(ControlRecordType::Commit) => "commit marker",
-        Some(ControlRecordType::Abort) => ABORT_MARKER,
+        Some(ControlRecordType::Abort) => "abort marker",
         _ => "control record",
     }
 }

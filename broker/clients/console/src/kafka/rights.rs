@@ -5,10 +5,8 @@
 
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::{
-    DescribeClusterRequest, MetadataRequest, list_groups_response::ListedGroup, metadata_request::MetadataRequestTopic,
-};
-use milena_client::{Error, To, check, topic_name};
+use kafka_protocol::messages::list_groups_response::ListedGroup;
+use milena_client::{Error, access};
 use tokio::time::timeout;
 
 use super::groups;
@@ -18,8 +16,6 @@ use crate::{
     rights::{Allowed, Known, Rights},
 };
 
-/// The first version of Metadata with authorized operations.
-const OPERATIONS_VERSION: i16 = 8;
 /// How long automatic page refreshes use the cached rights of the user.
 const KNOWN_FOR: Duration = Duration::from_mins(5);
 /// How long a page waits for the user's rights.
@@ -80,32 +76,13 @@ pub(crate) async fn check_topic(pool: &Pool, name: &str, operation: Operation) -
 }
 
 async fn on_cluster(pool: &Pool) -> Result<Allowed, Error> {
-    let request = |_| DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-    let response = pool.read(async |client| client.call(To::Any, request).await).await?;
-    check(response.error_code, response.error_message.as_ref())
-        .map(|()| Allowed(response.cluster_authorized_operations))
+    pool.read(access::cluster_operations).await.map(Allowed)
 }
 
 /// Returns the operations that the user may perform on the given topic, or else on at least one topic.
 async fn on_topics(pool: &Pool, name: Option<&str>) -> Result<Allowed, Error> {
-    let request = |version| {
-        let request = MetadataRequest::default().with_topics(Some(Vec::new()));
-        // An older broker may create a topic that the request names.
-        if version < OPERATIONS_VERSION {
-            return request;
-        }
-        request
-            .with_topics(name.map(|name| vec![MetadataRequestTopic::default().with_name(Some(topic_name(name)))]))
-            .with_allow_auto_topic_creation(false)
-            .with_include_topic_authorized_operations(true)
-    };
-    let response = pool.read(async |client| client.call(To::Any, request).await).await?;
+    let topics = pool.read(async |client| access::topic_operations(client, name).await).await?;
     // If the response has no topic, the user's rights are unknown.
-    Ok(response
-        .topics
-        .iter()
-        .map(|entry| entry.topic_authorized_operations)
-        .reduce(|all, it| all | it)
-        .map(Allowed)
-        .unwrap_or_default())
+    let operations = topics.iter().map(|entry| entry.topic_authorized_operations).reduce(|all, it| all | it);
+    Ok(operations.map(Allowed).unwrap_or_default())
 }

@@ -2,14 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    create_partitions_request::CreatePartitionsTopic,
-    create_topics_request::{CreatableTopic, CreatableTopicConfig},
-    delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
-    delete_topics_request::DeleteTopicState,
+use milena_client::{
+    Client, Error, ResponseError, TopicPartition,
+    topics::{self, NewTopic},
 };
-use milena_client::{Client, Error, ResponseError, To, check, text, topic_name};
 
 use super::cluster::Topic;
 use crate::pool::CHANGE_TIME;
@@ -24,36 +20,22 @@ pub(crate) async fn create(
     replicas: Option<i64>,
     configs: &[(&str, &str)],
 ) -> Result<(), Error> {
-    let config = |(key, value): &(&str, &str)| {
-        CreatableTopicConfig::default().with_name(text(key.trim())).with_value(Some(text(value.trim())))
+    let topic = NewTopic {
+        name,
+        partitions: partitions.map(|count| count as i32),
+        replication_factor: replicas.map(|count| count as i16),
+        assignment: Vec::new(),
+        configs: configs.iter().map(|(key, value)| (key.trim(), value.trim())).collect(),
     };
-    let topic = CreatableTopic::default()
-        .with_name(topic_name(name))
-        .with_num_partitions(partitions.unwrap_or(-1) as i32)
-        .with_replication_factor(replicas.unwrap_or(-1) as i16)
-        .with_configs(configs.iter().map(config).collect());
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let response = client.call(To::Controller, |_| request).await?;
-    response.topics.iter().try_for_each(|entry| check(entry.error_code, entry.error_message.as_ref()))
+    topics::create(client, &topic, TIMEOUT_MS).await
 }
 
 pub(crate) async fn add_partitions(client: &mut Client, name: &str, count: i32) -> Result<(), Error> {
-    let topic = CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count).with_assignments(None);
-    let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let response = client.call(To::Controller, |_| request).await?;
-    response.results.iter().try_for_each(|entry| check(entry.error_code, entry.error_message.as_ref()))
+    topics::add_partitions(client, &[(name, None)], count, TIMEOUT_MS).await
 }
 
 pub(crate) async fn delete(client: &mut Client, name: &str) -> Result<(), Error> {
-    let request = |version| {
-        let request = DeleteTopicsRequest::default().with_timeout_ms(TIMEOUT_MS);
-        if version < 6 {
-            return request.with_topic_names(vec![topic_name(name)]);
-        }
-        request.with_topics(vec![DeleteTopicState::default().with_name(Some(topic_name(name)))])
-    };
-    let response = client.call(To::Controller, request).await?;
-    response.responses.iter().try_for_each(|entry| check(entry.error_code, entry.error_message.as_ref()))
+    topics::delete(client, &[name], TIMEOUT_MS).await
 }
 
 /// Deletes the records before the given offset in each partition.
@@ -62,22 +44,16 @@ pub(crate) async fn delete_records(
     topic: &Topic,
     offsets: &BTreeMap<i32, i64>,
 ) -> Result<(), Error> {
-    let mut led: BTreeMap<i32, Vec<DeleteRecordsPartition>> = BTreeMap::new();
+    let mut led: BTreeMap<i32, BTreeMap<TopicPartition, i64>> = BTreeMap::new();
     for (index, offset) in offsets {
         let leader = topic.partitions.get(index).and_then(|partition| partition.leader);
-        let entry = DeleteRecordsPartition::default().with_partition_index(*index).with_offset(*offset);
-        led.entry(leader.ok_or_else(|| Error::new(ResponseError::LeaderNotAvailable, None))?).or_default().push(entry);
+        let leader = leader.ok_or_else(|| Error::new(ResponseError::LeaderNotAvailable, None))?;
+        led.entry(leader).or_default().insert(TopicPartition::new(&topic.name, *index), *offset);
     }
 
-    for (leader, entries) in led {
-        let topic = DeleteRecordsTopic::default().with_name(topic_name(&topic.name)).with_partitions(entries);
-        let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-        let response = client.call(To::Node(leader), |_| request).await?;
-        response
-            .topics
-            .iter()
-            .flat_map(|topic| &topic.partitions)
-            .try_for_each(|entry| check(entry.error_code, None))?;
+    for (leader, offsets) in led {
+        let starts = topics::delete_records_on(client, leader, &offsets, TIMEOUT_MS).await?;
+        starts.into_values().try_for_each(|start| start.map(drop))?;
     }
     Ok(())
 }

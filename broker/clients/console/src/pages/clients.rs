@@ -5,12 +5,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use kafka_protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
 use maud::{Markup, html};
 use milena_client::{
     Client, To,
     activity::{Activity, Connection, Peer, RefusalKind},
-    check, text,
+    transactions::{Filter, describe_on, list_on},
 };
 
 use super::{Outcome, live};
@@ -143,13 +142,10 @@ fn refusals(visit: &Visit<'_>, activities: &[(i32, &Activity)]) -> Markup {
 
 async fn transactions(visit: &Visit<'_>, layout: &Layout) -> Markup {
     let send_request = async |client: &mut Client, broker| {
-        let request = ListTransactionsRequest::default().with_state_filters(OPEN_STATES.map(text).into());
-        let listed = client.call(To::Node(broker), |_| request).await?;
-        check(listed.error_code, None)?;
-        let ids = listed.transaction_states.into_iter().map(|state| state.transactional_id);
-        let request = DescribeTransactionsRequest::default()
-            .with_transactional_ids(ids.take(TRANSACTIONS_PER_BROKER_MAX).collect());
-        Ok(client.call(To::Node(broker), |_| request).await?.transaction_states)
+        let listed = list_on(client, broker, &Filter { states: &OPEN_STATES, ..Filter::ALL }).await?;
+        let ids: Vec<_> =
+            listed.iter().take(TRANSACTIONS_PER_BROKER_MAX).map(|it| it.transactional_id.as_str()).collect();
+        describe_on(client, To::Node(broker), &ids).await
     };
 
     from_brokers(&visit.pool().read_each(layout.brokers.keys().copied(), send_request).await, |responses| {

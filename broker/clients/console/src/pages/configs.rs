@@ -3,13 +3,13 @@
 use std::sync::LazyLock;
 
 use maud::{Markup, html};
-use milena_client::text;
+use milena_client::{configs::Config, text};
 use regex::Regex;
 
 use super::Outcome;
 use crate::{
     form::Form,
-    kafka::configs::{Config, DEFAULT_SOURCE, Owner, alter, describe},
+    kafka::configs::{DEFAULT_SOURCE, Owner, alter, describe},
     view::{
         self, badge,
         text::{Lines, Text, bytes, span},

@@ -102,7 +102,7 @@ pub(super) async fn create_acl(visit: &Visit<'_>) -> Outcome {
     let acl = Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission };
     acl_command(&mut form, "--add", &acl);
     if form.is_ready() {
-        let create = async |client: &mut _| security::create_acls(client, std::slice::from_ref(&acl)).await;
+        let create = async |client: &mut _| milena_client::acls::create(client, std::slice::from_ref(&acl)).await;
         match visit.change(&format!("create the ACL {}", sentence(&acl)), create).await {
             Ok(()) => return Ok(form.done(ACLS)),
             Err(error) => form.refuse("", &error),
@@ -154,7 +154,7 @@ pub(super) async fn grant(visit: &Visit<'_>) -> Outcome {
     form.effect(html! { @for it in &sentences { p { (Text(it)) } } });
 
     if form.is_ready() {
-        let create = async |client: &mut _| security::create_acls(client, &acls).await;
+        let create = async |client: &mut _| milena_client::acls::create(client, &acls).await;
         match visit.change(&format!("create the ACLs {}", sentences.join("; ")), create).await {
             Ok(()) => return Ok(form.done(ACLS)),
             Err(error) => form.refuse("", &error),

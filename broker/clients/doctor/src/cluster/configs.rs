@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::{
-    DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
-    describe_configs_response::DescribeConfigsResult,
-};
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use milena_client::{
-    Client, Error, GroupKind, To, check, groups, text,
+    Client, Error, GroupKind, To, check,
+    configs::{Detail, ResourceType, describe_each, describe_topics},
+    groups,
     throttles::{FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS},
 };
 
@@ -24,10 +23,6 @@ use crate::{
     report::{Kind, Observations, Report, list, tool, word},
 };
 
-/// Resource types of DescribeConfigs.
-pub(super) const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
-pub(super) const GROUP: i8 = 32;
 /// The config source of a dynamic value that is set for all brokers.
 const DYNAMIC_DEFAULT: i8 = 3;
 
@@ -89,7 +84,8 @@ pub(super) async fn examine(
     let own = [LEADER_RATE, FOLLOWER_RATE, DEFAULT_FACTOR, ON_DEMAND[0].1, ON_DEMAND[1].1, ON_DEMAND[2].1];
     let keys = [&own[..], application::BROKER_KEYS, dead_letters::BROKER_KEYS].concat();
     let (brokers, mut gaps) = query_brokers(client, layout, async |client, id| {
-        let entries = describe(client, To::Node(id), BROKER, [&id.to_string()], &keys).await?;
+        let entries =
+            describe_each(client, To::Node(id), ResourceType::Broker, [id.to_string()], Detail::Keys(&keys)).await?;
         entries.first().map_or(Ok(Configs::new()), configs)
     })
     .await;
@@ -102,7 +98,7 @@ pub(super) async fn examine(
     let mut known = Known { brokers, topics: BTreeMap::new() };
     let keys =
         [&[MIN_ISR, LEADER_REPLICAS, FOLLOWER_REPLICAS, TIERED], application::TOPIC_KEYS, growth::TOPIC_KEYS].concat();
-    let entries = within(SHORT, describe(client, To::Any, TOPIC, layout.topics.keys(), &keys)).await;
+    let entries = within(SHORT, describe_topics(client, layout.topics.keys(), Detail::Keys(&keys))).await;
     for entry in entries.inspect_err(|error| gaps.push(format!("topics: {error}"))).unwrap_or_default() {
         match (configs(&entry), layout.topics.get(&*entry.resource_name)) {
             (Ok(configs), Some(topic)) => {
@@ -136,7 +132,7 @@ async fn has_share_groups(client: &mut Client, layout: &Layout) -> Result<bool, 
 /// Returns the value of one config for each resource, or the reason why it is unknown. The value of an unknown key is empty.
 pub(super) async fn values(
     client: &mut Client,
-    resource_type: i8,
+    resource_type: ResourceType,
     names: &BTreeSet<String>,
     key: &str,
 ) -> BTreeMap<String, Result<String, Error>> {
@@ -144,27 +140,10 @@ pub(super) async fn values(
         return BTreeMap::new();
     }
     let read = |entry: &DescribeConfigsResult| configs(entry).map(|it| value(&it, key).unwrap_or("").trim().to_owned());
-    match within(SHORT, describe(client, To::Any, resource_type, names, &[key])).await {
+    match within(SHORT, describe_each(client, To::Any, resource_type, names, Detail::Keys(&[key]))).await {
         Ok(entries) => entries.iter().map(|entry| (entry.resource_name.to_string(), read(entry))).collect(),
         Err(error) => names.iter().map(|name| (name.clone(), Err(error.clone()))).collect(),
     }
-}
-
-async fn describe(
-    client: &mut Client,
-    to: To,
-    resource_type: i8,
-    names: impl IntoIterator<Item = &String>,
-    keys: &[&str],
-) -> Result<Vec<DescribeConfigsResult>, Error> {
-    let resource = |name: &String| {
-        DescribeConfigsResource::default()
-            .with_resource_type(resource_type)
-            .with_resource_name(text(name))
-            .with_configuration_keys(Some(keys.iter().map(|key| text(key)).collect()))
-    };
-    let request = DescribeConfigsRequest::default().with_resources(names.into_iter().map(resource).collect());
-    Ok(client.call(to, |_| request).await?.results)
 }
 
 fn configs(entry: &DescribeConfigsResult) -> Result<Configs, Error> {

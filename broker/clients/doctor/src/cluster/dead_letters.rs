@@ -8,12 +8,13 @@ use std::collections::BTreeSet;
 use milena_client::{
     Client, Error, GroupKind, ResponseError,
     activity::{Activity, BlockedLetters, Obstacle},
+    configs::ResourceType,
     groups,
 };
 
 use super::{
     SHORT,
-    configs::{self, GROUP, Known, TOPIC},
+    configs::{self, Known},
     layout::Layout,
     within,
 };
@@ -56,7 +57,7 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout, known: &Known,
         listed.iter().filter(|it| GroupKind::of(it) == GroupKind::Share).map(|it| it.group_id.to_string()).collect();
 
     let (mut named, mut unfit, mut gaps) = (Vec::new(), Vec::new(), Vec::new());
-    for (group, topic) in configs::values(client, GROUP, &ids, TOPIC_NAME).await {
+    for (group, topic) in configs::values(client, ResourceType::Group, &ids, TOPIC_NAME).await {
         match topic {
             Ok(topic) if topic.is_empty() => {}
             Ok(topic) => named.push((group, topic)),
@@ -65,7 +66,7 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout, known: &Known,
     }
 
     let topics: BTreeSet<String> = named.iter().map(|(_, topic)| topic.clone()).collect();
-    let enabled = configs::values(client, TOPIC, &topics, ENABLE).await;
+    let enabled = configs::values(client, ResourceType::Topic, &topics, ENABLE).await;
     for (group, topic) in named {
         let Some(enable) = enabled.get(&topic) else { continue };
         match cause_of(&topic, enable.as_deref(), known.of_brokers(PREFIX), known.of_brokers(AUTO_CREATE)) {

@@ -129,9 +129,7 @@ async fn within<T>(limit: Duration, request: impl Future<Output = Result<T, Erro
     let late = |_| Err(Error::local("TimeoutException", format!("no response within {} seconds", limit.as_secs())));
     match timeout(limit, request).await.unwrap_or_else(late) {
         // Apache Kafka's own message prints the whole request.
-        Err(error) if error.is(ResponseError::ClusterAuthorizationFailed) => {
-            Err(Error::new(ResponseError::ClusterAuthorizationFailed, None))
-        }
+        Err(error) if error.is(ResponseError::ClusterAuthorizationFailed) => Err(error.with_default_message()),
         outcome => outcome,
     }
 }

@@ -200,8 +200,7 @@ async fn judge(client: &mut Client, seen: &mut Observations, group: &Committer, 
     let evidence = evidence(group, waiting, now);
     if let Some((producer, offset)) = waiting.unread.transaction {
         // The finding is valid even if the transactional id is unknown.
-        let listed =
-            transactions::list(client, &Filter { duration_ms: -1, pattern: None, producers: &[producer] }).await;
+        let listed = transactions::list(client, &Filter { producers: &[producer], ..Filter::ALL }).await;
         let id = listed.unwrap_or_default().pop().map(|[id, ..]| id);
         let who = id.as_ref().map_or_else(|| format!("producer {producer}"), |id| format!("transactional id {id}"));
         let command = id.map(|id| tool("transactions", format_args!("describe --transactional-id {}", word(&id))));

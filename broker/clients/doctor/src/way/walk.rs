@@ -5,17 +5,15 @@
 
 use std::{collections::BTreeMap, fmt, io, net::IpAddr};
 
-use kafka_protocol::messages::{
-    DescribeConfigsRequest, SaslHandshakeRequest, describe_configs_request::DescribeConfigsResource,
+use milena_client::{
+    Address, Client, Cluster, Error, Servers, Settings, To, access, check,
+    configs::{self, Detail, ResourceType},
 };
-use milena_client::{Address, Client, Cluster, Error, Servers, Settings, To, check, text};
 use milena_net::{Connector, PeerStream, look_up};
 use tokio::time::timeout;
 
 use crate::{errors::is_of_class, report::list};
 
-/// The resource type of DescribeConfigs for a broker.
-const BROKER: i8 = 4;
 const TLS_FAILURE: &str = "SslAuthenticationException";
 /// Part of the error message of `milena-tls` when the peer's first response is not TLS.
 const NOT_TLS: &str = "does not speak TLS";
@@ -87,14 +85,9 @@ pub(super) async fn walk(settings: &Settings, address: &Address) -> Walk {
 /// Returns the id of the broker at this address. A broker reports its own id in the error if a request is for the
 /// configs of another broker.
 pub(super) async fn identify(settings: &Settings, address: &Address, expected: i32) -> Result<i32, Error> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(BROKER)
-        .with_resource_name(text(&expected.to_string()))
-        .with_configuration_keys(Some(vec![text("broker.id")]));
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let mut client = Port { settings, address }.client(settings.connector.clone());
-
-    for entry in client.call(To::Any, |_| request).await?.results {
+    let (name, keys) = (expected.to_string(), Detail::Keys(&["broker.id"]));
+    for entry in configs::describe_each(&mut client, To::Any, ResourceType::Broker, [name], keys).await? {
         let rest = entry.error_message.as_ref().and_then(|it| it.strip_prefix("Unexpected broker id, expected "));
         if let Some(id) = rest.and_then(|rest| rest.split([' ', ',']).next()?.parse().ok()) {
             return Ok(id);
@@ -153,11 +146,8 @@ impl Port<'_> {
         }
     }
 
-    /// Returns the port's SASL mechanisms, which it lists when it rejects an unknown one. Every listener responds to
-    /// this request.
     async fn mechanisms(&self, connector: Connector) -> Result<String, Error> {
-        let request = SaslHandshakeRequest::default().with_mechanism(text("MILENA-DOCTOR"));
-        Ok(list(self.client(connector).call(To::Any, |_| request).await?.mechanisms))
+        Ok(list(access::sasl_mechanisms(&mut self.client(connector), "MILENA-DOCTOR").await?))
     }
 
     fn client(&self, connector: Connector) -> Client {

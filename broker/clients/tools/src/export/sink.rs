@@ -8,15 +8,13 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource};
 use milena_client::{
-    Client, Servers, Settings, To, addresses, check,
+    Client, Servers, Settings, addresses, check,
+    configs::{Detail, describe_topics},
     producer::{self, Producer},
     properties::Properties,
     records::Record,
-    text,
 };
-use milena_metadata::ConfigResourceType;
 use milena_protocol::TopicPartition;
 use serde_json::{Map, Value};
 use tokio::sync::mpsc;
@@ -111,13 +109,8 @@ impl Sink {
 }
 
 async fn check_is_not_compacted(client: &mut Client, topic: &str) -> Result<(), End> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(ConfigResourceType::Topic.id())
-        .with_resource_name(text(topic))
-        .with_configuration_keys(Some(vec![text("cleanup.policy")]));
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let response = client.operation("describeConfigs", async |client| client.call(To::Any, |_| request.clone()).await);
-    for result in Box::pin(response).await?.results {
+    let attempt = async |client: &mut Client| describe_topics(client, [topic], Detail::Keys(&["cleanup.policy"])).await;
+    for result in Box::pin(client.operation("describeConfigs", attempt)).await? {
         if result.error_code == ResponseError::UnknownTopicOrPartition.code() {
             return Err(End::failed(format!("The topic {topic} does not exist. Create it first.")));
         }

@@ -2,14 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::{
-    OffsetDeleteRequest,
-    list_groups_response::ListedGroup,
-    offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
-};
-use milena_client::{
-    Client, Coordinated, Error, GroupKind, To, TopicPartition, by_topic, check, groups, text, topic_name,
-};
+use kafka_protocol::messages::list_groups_response::ListedGroup;
+use milena_client::{Client, Error, GroupKind, TopicPartition, groups};
 
 use super::{error_text, failed, reset};
 use crate::shell::{End, Shell};
@@ -93,27 +87,8 @@ pub(crate) async fn delete_offsets(
         }
     }
 
-    let response = client.operation("deleteConsumerGroupOffsets", async |client| {
-        let coordinator = client.coordinator(Coordinated::Group, group).await?;
-        let topic = |(name, partitions): (&str, Vec<(i32, ())>)| {
-            let request_partition = |(index, ())| OffsetDeleteRequestPartition::default().with_partition_index(index);
-            let partitions = partitions.into_iter().map(request_partition).collect();
-            OffsetDeleteRequestTopic::default().with_name(topic_name(name)).with_partitions(partitions)
-        };
-        let topics = by_topic(partitions.iter().map(|partition| (partition, ())));
-        let request = OffsetDeleteRequest::default()
-            .with_group_id(text(group).into())
-            .with_topics(topics.into_iter().map(topic).collect());
-        let response = client.call(To::Node(coordinator), |_| request).await?;
-        check(response.error_code, None)?;
-        let results = response.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|result| {
-                (TopicPartition::new(&topic.name, result.partition_index), check(result.error_code, None))
-            })
-        });
-        Ok(results.collect::<BTreeMap<_, _>>())
-    });
-    let (mut outcomes, refused) = match response.await {
+    let attempt = async |client: &mut Client| groups::delete_offsets(client, group, &partitions).await;
+    let (mut outcomes, refused) = match client.operation("deleteConsumerGroupOffsets", attempt).await {
         Ok(outcomes) => (outcomes, None),
         Err(error) => (partitions.iter().map(|it| (it.clone(), Err(error.clone()))).collect(), Some(error)),
     };

@@ -6,13 +6,11 @@ mod scram;
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::{
-    DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
-    describe_configs_request::DescribeConfigsResource,
-    describe_configs_response::DescribeConfigsResourceResult as Config,
-    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+use milena_client::{
+    Client, Error,
+    configs::{self, Config, Detail, Resource},
+    groups,
 };
-use milena_client::{Client, Error, Servers, To, check, groups, text};
 
 use crate::{
     end::Unknown,
@@ -54,10 +52,6 @@ pub(super) const OPTIONS: [Opt; 25] = [
     flag(&["ip-defaults"], "Short for --entity-type ips --entity-default."),
 ];
 
-/// Operations of IncrementalAlterConfigs.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
-
 /// New values by key; `None` deletes the key.
 pub(super) type Changes = BTreeMap<String, Option<String>>;
 
@@ -83,8 +77,9 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         ("alter", Kind::Users | Kind::Clients | Kind::Ips) => {
             quotas::check_keys(&entities, &changes)?;
             if changes.keys().any(|key| scram::is_mechanism(key)) {
-                for request in scram::requests(first.name.as_deref().unwrap_or_default(), &changes)? {
-                    scram::alter(&mut client, request).await.map_err(failed)?;
+                let user = first.name.as_deref().unwrap_or_default();
+                for change in scram::read(user, &changes)? {
+                    scram::alter(&mut client, user, change).await.map_err(failed)?;
                 }
             } else {
                 quotas::check_values(&quotas::of(&mut client, &entities).await.map_err(failed)?, &changes)?;
@@ -173,36 +168,14 @@ fn split_outside_brackets(text: &str, separator: char) -> Vec<&str> {
     parts
 }
 
-/// A request about a broker's configs goes to that broker, unless the client is connected to controllers.
-fn node(client: &Client, entity: &Entity) -> To {
-    let id = entity.name.as_ref().and_then(|name| name.parse().ok());
-    match (client.servers(), entity.kind, id) {
-        (Servers::Controllers, ..) => To::Controller,
-        (_, Kind::Brokers | Kind::BrokerLoggers, Some(id)) => To::Node(id),
-        _ => To::Any,
-    }
+fn resource(entity: &Entity) -> Resource {
+    Resource { kind: entity.kind.resource(), name: entity.name.clone().unwrap_or_default() }
 }
 
 pub(super) async fn alter(client: &mut Client, entity: &Entity, changes: &Changes) -> Result<(), Error> {
-    let config = |(key, value): (&String, &Option<String>)| {
-        let operation = if value.is_some() { SET } else { DELETE };
-        let value = text(value.as_deref().unwrap_or_default());
-        AlterableConfig::default().with_name(text(key)).with_config_operation(operation).with_value(Some(value))
-    };
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(entity.kind.resource())
-        .with_resource_name(text(entity.name.as_deref().unwrap_or_default()))
-        .with_configs(changes.iter().map(config).collect());
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let node = node(client, entity);
-    client
-        .operation("incrementalAlterConfigs", async |client| {
-            let response = client.call(node, |_| request.clone()).await?;
-            let results =
-                response.responses.iter().map(|result| check(result.error_code, result.error_message.as_ref()));
-            results.collect::<Result<(), Error>>().map_err(Error::at_once)
-        })
-        .await
+    let changes: Vec<_> = changes.iter().map(|(key, value)| (key.as_str(), value.as_deref())).collect();
+    let attempt = async |client: &mut Client| configs::try_to_alter(client, &resource(entity), &changes).await;
+    client.operation("incrementalAlterConfigs", attempt).await?
 }
 
 async fn describe(client: &mut Client, entity: &Entity, all: bool, shell: &mut Shell) -> Result<(), Error> {
@@ -243,13 +216,7 @@ pub(super) async fn names(client: &mut Client, kind: Kind) -> Result<Vec<String>
         }
         Kind::Brokers | Kind::BrokerLoggers => client.cluster().await?.nodes.keys().map(ToString::to_string).collect(),
         _ => {
-            let request = ListConfigResourcesRequest::default().with_resource_types(vec![kind.resource()]);
-            // Version 0 knows only client metrics.
-            let request = |version| if version == 0 { ListConfigResourcesRequest::default() } else { request };
-            let response = client.call(To::Any, request).await?;
-            check(response.error_code, None)?;
-            let mut names: Vec<String> =
-                response.config_resources.iter().map(|it| it.resource_name.to_string()).collect();
+            let mut names = configs::list(client, kind.resource()).await?;
             if kind == Kind::Groups {
                 names.extend(groups::list(client, &[], &[]).await?.into_iter().map(|group| group.group_id.to_string()));
                 names.sort();
@@ -261,17 +228,8 @@ pub(super) async fn names(client: &mut Client, kind: Kind) -> Result<Vec<String>
 }
 
 pub(super) async fn configs(client: &mut Client, entity: &Entity) -> Result<Vec<Config>, Error> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(entity.kind.resource())
-        .with_resource_name(text(entity.name.as_deref().unwrap_or_default()))
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_synonyms(true);
-    let mut configs = Vec::new();
-    let node = node(client, entity);
-    for result in client.call(node, |_| request).await?.results {
-        check(result.error_code, result.error_message.as_ref()).map_err(Error::at_once)?;
-        configs.extend(result.configs);
-    }
+    let mut configs =
+        configs::describe(client, &resource(entity), Detail::WithSynonyms).await?.map_err(Error::at_once)?;
     configs.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(configs)
 }
@@ -299,6 +257,7 @@ fn line(config: &Config) -> String {
 #[cfg(test)]
 mod tests {
     use kafka_protocol::messages::describe_configs_response::DescribeConfigsSynonym;
+    use milena_client::text;
 
     use super::*;
 

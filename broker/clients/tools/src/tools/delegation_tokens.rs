@@ -2,15 +2,7 @@
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use jiff::{Timestamp, tz::TimeZone};
-use kafka_protocol::{
-    messages::{
-        CreateDelegationTokenRequest, DescribeDelegationTokenRequest, ExpireDelegationTokenRequest,
-        RenewDelegationTokenRequest, create_delegation_token_request::CreatableRenewers,
-        describe_delegation_token_request::DescribeDelegationTokenOwner,
-    },
-    protocol::Request,
-};
-use milena_client::{Client, To, check, text};
+use milena_client::{Client, tokens};
 use milena_protocol::principal::Principal;
 
 use crate::{
@@ -82,18 +74,8 @@ async fn create(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
     let (life_ms, renewers) = (milliseconds(options, MAX_LIFE)?, principals(options, RENEWER)?);
     let listed = list(&renewers);
     shell.say(format_args!("Calling create token operation with renewers :{listed} , max-life-time-period :{life_ms}"));
-    let renewers = renewers.iter().map(|renewer| {
-        CreatableRenewers::default()
-            .with_principal_type(text(renewer.principal_type()))
-            .with_principal_name(text(renewer.name()))
-    });
-    let mut request =
-        CreateDelegationTokenRequest::default().with_renewers(renewers.collect()).with_max_lifetime_ms(life_ms);
-    if let Some(owner) = principals(options, OWNER)?.first() {
-        request.owner_principal_type = Some(text(owner.principal_type()));
-        request.owner_principal_name = Some(text(owner.name()));
-    }
-    let token = send_request(client, "createDelegationToken", request, |response| response.error_code).await?;
+    let owners = principals(options, OWNER)?;
+    let token = tokens::create(client, owners.first(), &renewers, life_ms).await.map_err(End::of_class)?;
     shell.say(format_args!("Created delegation token with tokenId : {}", token.token_id));
     shell.say(row(HEADERS));
     shell.say(row([
@@ -115,14 +97,11 @@ async fn renew_or_expire(client: &mut Client, action: &str, options: &Options, s
     shell.say(format_args!("Calling {action} token operation with hmac :{hmac} , {action}-time-period :{period_ms}"));
     let hmac = BASE64_STANDARD.decode(hmac).map_err(|_| End::failed("The value of --hmac is not base64"))?.into();
     let expiry = if action == "renew" {
-        let request = RenewDelegationTokenRequest::default().with_hmac(hmac).with_renew_period_ms(period_ms);
-        send_request(client, "renewDelegationToken", request, |response| response.error_code).await?.expiry_timestamp_ms
+        tokens::renew(client, hmac, period_ms).await
     } else {
-        let request = ExpireDelegationTokenRequest::default().with_hmac(hmac).with_expiry_time_period_ms(period_ms);
-        send_request(client, "expireDelegationToken", request, |response| response.error_code)
-            .await?
-            .expiry_timestamp_ms
+        tokens::expire(client, hmac, period_ms).await
     };
+    let expiry = expiry.map_err(End::of_class)?;
     shell.say(format_args!("Completed {action} operation. New expiry date : {}", date(expiry)));
     Ok(())
 }
@@ -130,13 +109,7 @@ async fn renew_or_expire(client: &mut Client, action: &str, options: &Options, s
 async fn describe(client: &mut Client, owners: &[Principal], shell: &mut Shell) -> Result<(), End> {
     let whom = if owners.is_empty() { "current user.".to_owned() } else { format!("owners: {}", list(owners)) };
     shell.say(format_args!("Calling describe token operation for {whom}"));
-    let wanted = owners.iter().map(|owner| {
-        DescribeDelegationTokenOwner::default()
-            .with_principal_type(text(owner.principal_type()))
-            .with_principal_name(text(owner.name()))
-    });
-    let request = DescribeDelegationTokenRequest::default().with_owners((!owners.is_empty()).then(|| wanted.collect()));
-    let tokens = send_request(client, "describeDelegationToken", request, |response| response.error_code).await?.tokens;
+    let tokens = tokens::describe(client, owners).await.map_err(End::of_class)?;
     shell.say(format_args!("Total number of tokens : {}{}", tokens.len(), row(HEADERS)));
     for token in tokens {
         let renewers = token.renewers.iter().map(|one| Principal::new(&one.principal_type, &one.principal_name));
@@ -152,19 +125,6 @@ async fn describe(client: &mut Client, owners: &[Principal], shell: &mut Shell) 
         ]));
     }
     Ok(())
-}
-
-async fn send_request<R: Request + Clone>(
-    client: &mut Client,
-    call: &str,
-    request: R,
-    error_code: impl Fn(&R::Response) -> i16,
-) -> Result<R::Response, End> {
-    let response = client.operation(call, async |client| {
-        let response = client.call(To::Any, |_| request.clone()).await?;
-        check(error_code(&response), None).map(|()| response)
-    });
-    response.await.map_err(End::of_class)
 }
 
 fn milliseconds(options: &Options, name: &str) -> Result<i64, End> {

@@ -2,16 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::{
-    DeleteRecordsRequest,
-    delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
-};
-use milena_client::{Client, Error, TopicPartition, by_topic, check, topic_name};
+use milena_client::{Client, TopicPartition, topics::delete_records};
 
 use crate::{
     json_file::JsonFile,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, value},
     shell::{End, Shell},
+    topic_changes::CHANGE_TIMEOUT_MS,
 };
 
 pub(super) const OPTIONS: [Opt; 3] = [
@@ -35,7 +32,8 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let mut left = offsets;
     let mut done = BTreeMap::new();
     // A retry covers only the partitions that have no result yet.
-    let outcome = client.operation("deleteRecords", async |client| delete(client, &mut left, &mut done).await).await;
+    let attempt = async |client: &mut Client| delete_records(client, &mut left, &mut done, CHANGE_TIMEOUT_MS).await;
+    let outcome = client.operation("deleteRecords", attempt).await;
     shell.say("Records delete operation completed:");
     done.extend(left.into_keys().filter_map(|partition| Some((partition, Err(outcome.clone().err()?)))));
     for (partition, low_watermark) in &done {
@@ -69,41 +67,6 @@ fn offsets(file: &JsonFile) -> Result<BTreeMap<TopicPartition, i64>, End> {
         return Ok(offsets);
     }
     Err(End::failed(format!("Offset json file contains duplicate topic partitions: {}", duplicates.join(","))))
-}
-
-async fn delete(
-    client: &mut Client,
-    left: &mut BTreeMap<TopicPartition, i64>,
-    done: &mut BTreeMap<TopicPartition, Result<i64, Error>>,
-) -> Result<(), Error> {
-    let requested = left.clone();
-    let (leaders, mut retriable_error) = client.find_leaders(requested.keys()).await?;
-    for (leader, partitions) in leaders {
-        let topic = |(name, partitions): (&str, Vec<(i32, i64)>)| {
-            let request_partition =
-                |(index, offset)| DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset);
-            let partitions = partitions.into_iter().map(request_partition).collect();
-            DeleteRecordsTopic::default().with_name(topic_name(name)).with_partitions(partitions)
-        };
-        let topics = by_topic(partitions.into_iter().map(|partition| (partition, requested[partition])));
-        let request = DeleteRecordsRequest::default()
-            .with_topics(topics.into_iter().map(topic).collect())
-            .with_timeout_ms(30_000);
-        let Some(response) = client.call_leader(leader, request, &mut retriable_error).await? else { continue };
-        for topic in response.topics {
-            for result in &topic.partitions {
-                let partition = TopicPartition::new(&topic.name, result.partition_index);
-                match check(result.error_code, None) {
-                    Err(error) if error.is_retriable => retriable_error = Some(error),
-                    outcome => {
-                        left.remove(&partition);
-                        done.insert(partition, outcome.map(|()| result.low_watermark));
-                    }
-                }
-            }
-        }
-    }
-    retriable_error.map_or(Ok(()), Err)
 }
 
 #[cfg(test)]

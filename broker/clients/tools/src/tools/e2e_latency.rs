@@ -3,12 +3,12 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
 
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use milena_client::{
     Client, Error, ResponseError,
     consumer::{Consumer, Subscription},
     producer::{Producer, Record},
-    timestamp, topic_name,
+    timestamp,
+    topics::NewTopic,
 };
 use tokio::{
     sync::mpsc,
@@ -154,8 +154,7 @@ async fn prepare(client: &mut Client, topic: &str, shell: &mut Shell) -> Result<
         shell.say(format_args!(
             "Topic \"{topic}\" does not exist. Will create topic with 1 partition(s) and replication factor = 1"
         ));
-        let new =
-            CreatableTopic::default().with_name(topic_name(topic)).with_num_partitions(1).with_replication_factor(1);
+        let new = NewTopic { name: topic, partitions: Some(1), replication_factor: Some(1), ..NewTopic::default() };
         topic_changes::create(client, &new)
             .await
             .inspect_err(|_| shell.say(format_args!("Creation of topic {topic} failed")))?;

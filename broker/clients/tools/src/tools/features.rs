@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::{ApiVersionsResponse, UpdateFeaturesRequest, update_features_request::FeatureUpdateKey};
-use milena_client::{Client, Error, To, check, text};
+use kafka_protocol::messages::ApiVersionsResponse;
+use milena_client::{
+    Client, Error, To,
+    features::{self, UpgradeType},
+};
 
 use crate::{
     feature_versions::{FEATURES, LATEST, MetadataVersion},
@@ -29,11 +32,6 @@ pub(super) const OPTIONS: [Opt; 9] = [
 
 pub(super) const COMMANDS: [&str; 6] =
     ["describe", "upgrade", "downgrade", "disable", "version-mapping", "feature-dependencies"];
-
-/// Values of `upgrade_type`.
-const UPGRADE: i8 = 1;
-const SAFE_DOWNGRADE: i8 = 2;
-const UNSAFE_DOWNGRADE: i8 = 3;
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = format!("This tool manages feature flags in Kafka. Commands: {}", COMMANDS.join(", "));
@@ -183,32 +181,14 @@ impl Update<'_> {
     /// Sends the update, and returns the error of each feature that was not changed.
     async fn run(&self, client: &mut Client, is_unsafe: bool) -> BTreeMap<String, Error> {
         let upgrade_type = match (self.command, is_unsafe) {
-            ("upgrade", _) => UPGRADE,
-            (_, false) => SAFE_DOWNGRADE,
-            (_, true) => UNSAFE_DOWNGRADE,
+            ("upgrade", _) => UpgradeType::Upgrade,
+            (_, false) => UpgradeType::SafeDowngrade,
+            (_, true) => UpgradeType::UnsafeDowngrade,
         };
-        let updates = self.changes.iter().map(|(name, level)| {
-            let update = FeatureUpdateKey::default().with_feature(text(name)).with_max_version_level(*level);
-            update.with_upgrade_type(upgrade_type)
-        });
-        let request = UpdateFeaturesRequest::default()
-            .with_timeout_ms(30_000)
-            .with_feature_updates(updates.collect())
-            .with_validate_only(self.dry_run);
-        let response = client.operation("updateFeatures", async |client| {
-            let response = client.call(To::Controller, |_| request.clone()).await?;
-            check(response.error_code, response.error_message.as_ref())?;
-            Ok(response)
-        });
-        match response.await {
-            Err(error) => self.changes.keys().map(|name| (name.clone(), error.clone())).collect(),
-            Ok(response) => {
-                let outcomes = response.results.iter().map(|result| {
-                    (result.feature.to_string(), check(result.error_code, result.error_message.as_ref()))
-                });
-                outcomes.filter_map(|(name, outcome)| Some((name, outcome.err()?))).collect()
-            }
-        }
+        let attempt =
+            async |client: &mut Client| features::update(client, &self.changes, upgrade_type, self.dry_run).await;
+        let errors = client.operation("updateFeatures", attempt).await;
+        errors.unwrap_or_else(|error| self.changes.keys().map(|name| (name.clone(), error.clone())).collect())
     }
 
     fn lines(&self, errors: &BTreeMap<String, Error>) -> Vec<String> {

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use milena_client::{Client, Error, To, check};
+use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use milena_client::{Client, Error, brokers::log_dirs, check};
 use serde_json::Value;
 
 use crate::{
@@ -58,21 +58,22 @@ fn list(ids: &BTreeSet<i32>) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-async fn describe(client: &mut Client, ids: &BTreeSet<i32>) -> Result<BTreeMap<i32, DescribeLogDirsResponse>, Error> {
+async fn describe(
+    client: &mut Client,
+    ids: &BTreeSet<i32>,
+) -> Result<BTreeMap<i32, Vec<DescribeLogDirsResult>>, Error> {
     let mut found = BTreeMap::new();
     for id in ids {
-        let response = client.call(To::Node(*id), |_| DescribeLogDirsRequest::default().with_topics(None)).await?;
-        check(response.error_code, None)?;
-        found.insert(*id, response);
+        found.insert(*id, log_dirs(client, *id).await?);
     }
     Ok(found)
 }
 
 /// One line of JSON, with the keys in the order that existing scripts expect.
-fn json(brokers: &BTreeMap<i32, DescribeLogDirsResponse>, topics: &BTreeSet<&str>) -> String {
+fn json(brokers: &BTreeMap<i32, Vec<DescribeLogDirsResult>>, topics: &BTreeSet<&str>) -> String {
     let quoted = |text: &str| Value::from(text).to_string();
-    let dirs = |response: &DescribeLogDirsResponse| {
-        let dirs = response.results.iter().map(|dir| {
+    let dirs = |dirs: &[DescribeLogDirsResult]| {
+        let dirs = dirs.iter().map(|dir| {
             let wanted = dir.topics.iter().filter(|topic| topics.is_empty() || topics.contains(&**topic.name));
             let partitions = wanted.flat_map(|topic| topic.partitions.iter().map(|partition| (&topic.name, partition)));
             let partitions = partitions.map(|(topic, partition)| {
@@ -91,15 +92,13 @@ fn json(brokers: &BTreeMap<i32, DescribeLogDirsResponse>, topics: &BTreeSet<&str
         });
         dirs.collect::<Vec<_>>().join(",")
     };
-    let brokers = brokers.iter().map(|(id, response)| format!("{{\"broker\":{id},\"logDirs\":[{}]}}", dirs(response)));
+    let brokers = brokers.iter().map(|(id, found)| format!("{{\"broker\":{id},\"logDirs\":[{}]}}", dirs(found)));
     format!("{{\"brokers\":[{}],\"version\":1}}", brokers.collect::<Vec<_>>().join(","))
 }
 
 #[cfg(test)]
 mod tests {
-    use kafka_protocol::messages::describe_log_dirs_response::{
-        DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
-    };
+    use kafka_protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsTopic};
 
     use super::*;
     use milena_client::{text, topic_name};
@@ -112,9 +111,8 @@ mod tests {
         let dir =
             DescribeLogDirsResult::default().with_log_dir(text("/a\"b")).with_topics(vec![topic("a"), topic("b")]);
         let broken = DescribeLogDirsResult::default().with_error_code(56);
-        let response = DescribeLogDirsResponse::default().with_results(vec![dir, broken]);
         assert_eq!(
-            json(&BTreeMap::from([(1, response)]), &BTreeSet::from(["a"])),
+            json(&BTreeMap::from([(1, vec![dir, broken])]), &BTreeSet::from(["a"])),
             "{\"brokers\":[{\"broker\":1,\"logDirs\":[\
              {\"partitions\":[{\"partition\":\"a-0\",\"size\":5,\"offsetLag\":0,\"isFuture\":false}],\
              \"error\":null,\"logDir\":\"/a\\\"b\"},\

@@ -8,12 +8,12 @@ use std::{
 
 use futures_util::future::join_all;
 use jiff::Zoned;
-use kafka_protocol::messages::{
-    FetchRequest,
-    fetch_request::{FetchPartition, FetchTopic, ReplicaState},
-    fetch_response::PartitionData,
+use kafka_protocol::messages::fetch_response::PartitionData;
+use milena_client::{
+    Client, Error, Isolation, TopicPartition, check,
+    fetch::{Batches, DEBUGGING_REPLICA, Fetch, Position},
+    timestamp,
 };
-use milena_client::{Client, Error, To, TopicPartition, by_topic, check, records::Batch, timestamp, topic_name};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -39,10 +39,6 @@ pub(super) const OPTIONS: &[Opt] = &[
     value(&["report-interval-ms"], "ms", "How often the largest lag is printed; 30000 by default."),
 ];
 
-/// The replica id with which a client may read from a follower.
-const DEBUGGING: i32 = -2;
-/// The first version of Fetch that has the replica id in `replica_state`.
-const REPLICA_STATE: i16 = 15;
 /// The pause after a round without progress: brokers respond at once while one replica is ahead.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -82,15 +78,15 @@ struct Wanted {
     replicas: BTreeMap<TopicPartition, Vec<i32>>,
     /// The first offset that was not compared yet.
     positions: Offsets,
-    partition_bytes_max: i32,
-    wait_ms: i32,
+    request: Fetch,
 }
 
 impl Verification {
     async fn new(options: &Options, shell: &Shell) -> Result<Self, End> {
         let filter = TopicFilter::new(options.value("topics-include")?.unwrap_or(".*"))?;
-        let (partition_bytes_max, wait_ms) =
-            (options.parsed("fetch-size")?.unwrap_or(1 << 20), options.parsed("max-wait-ms")?.unwrap_or(1000));
+        let request = Fetch::new(options.parsed("fetch-size")?.unwrap_or(1 << 20), Isolation::Uncommitted);
+        let max_wait_ms = options.parsed("max-wait-ms")?.unwrap_or(1000);
+        let request = Fetch { max_wait_ms, min_bytes: 1, replica_id: DEBUGGING_REPLICA, ..request };
         let time = options.parsed("time")?.unwrap_or(timestamp::LATEST);
 
         let mut client = shell.client(options)?;
@@ -118,7 +114,7 @@ impl Verification {
 
         let brokers: BTreeSet<i32> = replicas.values().flatten().copied().collect();
         let clients = brokers.into_iter().map(|id| Ok((id, shell.client(options)?))).collect::<Result<_, End>>()?;
-        Ok(Self { clients, wanted: Wanted { topic_ids, replicas, positions, partition_bytes_max, wait_ms } })
+        Ok(Self { clients, wanted: Wanted { topic_ids, replicas, positions, request } })
     }
 
     async fn run(&mut self, interval: Duration, shell: &mut Shell) -> End {
@@ -186,36 +182,16 @@ impl Verification {
 
 impl Wanted {
     async fn fetch(&self, client: &mut Client, broker: i32) -> Result<Vec<(TopicPartition, PartitionData)>, Error> {
-        let topic = |(name, partitions): (&str, Vec<(i32, &i64)>)| {
-            let fetch_partition = |(index, offset): (i32, &i64)| {
-                FetchPartition::default()
-                    .with_partition(index)
-                    .with_fetch_offset(*offset)
-                    .with_partition_max_bytes(self.partition_bytes_max)
-            };
-            let id = self.topic_ids.get(name).copied().unwrap_or_default();
-            FetchTopic::default()
-                .with_topic(topic_name(name))
-                .with_topic_id(id)
-                .with_partitions(partitions.into_iter().map(fetch_partition).collect())
-        };
-        let here = self
-            .positions
-            .iter()
-            .filter(|(partition, _)| self.replicas.get(partition).is_some_and(|ids| ids.contains(&broker)));
-        let request = FetchRequest::default()
-            .with_max_wait_ms(self.wait_ms)
-            .with_min_bytes(1)
-            .with_topics(by_topic(here).into_iter().map(topic).collect());
-        let request = |version| match version {
-            ..REPLICA_STATE => request.with_replica_id(DEBUGGING.into()),
-            _ => request.with_replica_state(ReplicaState::default().with_replica_id(DEBUGGING.into())),
-        };
+        let here =
+            self.positions.iter().filter(|(it, _)| self.replicas.get(it).is_some_and(|ids| ids.contains(&broker)));
+        let positions = here.map(|(TopicPartition { topic, partition }, offset)| {
+            Position::new(topic, self.topic_ids.get(topic).copied().unwrap_or_default(), *partition, *offset)
+        });
+        let positions: Vec<_> = positions.collect();
 
         // This refreshes the addresses, so that a broker is found after its restart.
         client.topics(Some(&[]), false).await?;
-        let response = client.call(To::Node(broker), request).await?;
-        check(response.error_code, None)?;
+        let response = self.request.send(client, broker, &positions).await?;
 
         let mut partition_responses = Vec::new();
         for topic in response.responses {
@@ -237,21 +213,15 @@ fn compare(
     position: &mut i64,
     mut report: impl FnMut(String),
 ) -> Result<(), String> {
-    let mut unread: Vec<_> = copies
-        .iter()
-        .map(|(id, partition_response)| {
-            (*id, partition_response.high_watermark, partition_response.records.as_deref().unwrap_or_default())
-        })
-        .collect();
+    let mut unread: Vec<_> = copies.iter().map(|(id, copy)| (*id, copy.high_watermark, Batches::new(copy))).collect();
     loop {
         let mut headers = Vec::new();
-        for (id, high_watermark, bytes) in &mut unread {
-            let batch = Batch::parse(bytes).map_err(|error| {
+        for (id, high_watermark, batches) in &mut unread {
+            let batch = batches.next_batch().map_err(|error| {
                 format!("Error in processing replica {id} in partition {partition} at offset {position}: {error}")
             })?;
-            let header = batch.map(|batch| batch.header()).filter(|header| header.last_offset() < *high_watermark);
+            let header = batch.map(|batch| batch.header).filter(|header| header.last_offset() < *high_watermark);
             let Some(header) = header else { return Ok(()) };
-            *bytes = &bytes[header.size_in_bytes()..];
             headers.push((*id, header));
         }
 

@@ -3,12 +3,7 @@
 
 use std::{collections::BTreeSet, sync::LazyLock};
 
-use kafka_protocol::messages::{LeaveGroupRequest, leave_group_request::MemberIdentity};
-use milena_client::{
-    Client, Error, GroupKind, ResponseError, To, TopicPartition, check, defaults,
-    groups::{self, Group, Member},
-    text, timestamp,
-};
+use milena_client::{Client, Error, GroupKind, ResponseError, TopicPartition, defaults, groups, timestamp};
 
 use crate::{
     group_tools::{
@@ -142,7 +137,10 @@ impl Application<'_> {
             }
             if kind == GroupKind::Consumer && is_forced {
                 self.shell.say(format_args!("Force deleting all active members in the group: {id}"));
-                return self.client.operation("leaveGroup", async |client| remove_members(client, &group).await).await;
+                return self
+                    .client
+                    .operation("leaveGroup", async |client| groups::remove_members(client, &group).await)
+                    .await;
             }
 
             let members = group
@@ -310,24 +308,6 @@ fn limited(offset: i64, start: i64, end: i64) -> (i64, Option<String>) {
 
 fn illegal_argument(message: String) -> Error {
     Error::of_class("java.lang.IllegalArgumentException", message)
-}
-
-async fn remove_members(client: &mut Client, group: &Group) -> Result<(), Error> {
-    let identity = |member: &Member| match &member.instance_id {
-        Some(instance_id) => MemberIdentity::default().with_group_instance_id(Some(text(instance_id))),
-        None => MemberIdentity::default().with_member_id(text(&member.id)),
-    };
-    let members = group.members.iter().map(identity).collect();
-    let request = LeaveGroupRequest::default().with_group_id(text(&group.id).into()).with_members(members);
-
-    let response = client.call(To::Node(group.coordinator), |_| request).await?;
-    check(response.error_code, None)?;
-    // An unknown member has left in the meantime.
-    response
-        .members
-        .iter()
-        .filter(|member| member.error_code != ResponseError::UnknownMemberId.code())
-        .try_for_each(|member| check(member.error_code, None))
 }
 
 #[cfg(test)]

@@ -2,12 +2,10 @@
 
 mod describe;
 
-use kafka_protocol::messages::{
-    CreatePartitionsRequest,
-    create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic},
-    create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
+use milena_client::{
+    Client, Error, ResponseError,
+    topics::{NewTopic, add_partitions},
 };
-use milena_client::{Client, ResponseError, To, check, text, topic_name};
 use serde_json::{Value, json};
 
 use crate::{
@@ -15,7 +13,7 @@ use crate::{
     java,
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
-    topic_changes::{self, CHANGE_TIMEOUT_MS, unless_moved},
+    topic_changes::{self, CHANGE_TIMEOUT_MS},
     topic_filter::{TopicFilter, is_internal},
 };
 
@@ -207,34 +205,28 @@ async fn create(client: &mut Client, options: &Options, shell: &mut Shell) -> Re
     Ok(())
 }
 
-fn new_topic(name: &str, options: &Options) -> Result<CreatableTopic, End> {
+fn new_topic<'a>(name: &'a str, options: &'a Options) -> Result<NewTopic<'a>, End> {
     let configs = options.values("config").into_iter().map(|config| match config.split('=').collect::<Vec<_>>()[..] {
-        [key, value] => {
-            Ok(CreatableTopicConfig::default().with_name(text(key.trim())).with_value(Some(text(value.trim()))))
-        }
+        [key, value] => Ok((key.trim(), value.trim())),
         _ => Err(End::failed(
             "requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".",
         )),
     });
-    let topic = CreatableTopic::default().with_name(topic_name(name)).with_configs(configs.collect::<Result<_, _>>()?);
-    if let Some(partitions) = assignment(options)? {
-        let replica_assignment = |(index, brokers): (usize, Vec<i32>)| {
-            let brokers = brokers.into_iter().map(Into::into).collect();
-            CreatableReplicaAssignment::default().with_partition_index(index as i32).with_broker_ids(brokers)
-        };
-        let assignments = partitions.into_iter().enumerate().map(replica_assignment).collect();
-        return Ok(topic.with_num_partitions(-1).with_replication_factor(-1).with_assignments(assignments));
+    let topic = NewTopic { name, configs: configs.collect::<Result<_, _>>()?, ..NewTopic::default() };
+    if let Some(assignment) = assignment(options)? {
+        return Ok(NewTopic { assignment, ..topic });
     }
     let replicas: Option<i32> = options.parsed("replication-factor")?;
     let partitions: Option<i32> = options.parsed("partitions")?;
-    let valid = |replicas| i16::try_from(replicas).ok().filter(|replicas| *replicas > 0);
-    let Some(replicas) = replicas.map_or(Some(-1), valid) else {
+    let replication_factor =
+        replicas.and_then(|replicas| i16::try_from(replicas).ok()).filter(|replicas| *replicas > 0);
+    if replicas.is_some() && replication_factor.is_none() {
         return Err(End::failed("The replication factor must be between 1 and 32767 inclusive"));
-    };
+    }
     if partitions.is_some_and(|partitions| partitions < 1) {
         return Err(End::failed("The partitions must be greater than 0"));
     }
-    Ok(topic.with_num_partitions(partitions.unwrap_or(-1)).with_replication_factor(replicas))
+    Ok(NewTopic { partitions, replication_factor, ..topic })
 }
 
 /// The brokers of each partition in `--replica-assignment`.
@@ -268,34 +260,18 @@ async fn alter(client: &mut Client, options: &Options) -> Result<(), End> {
     if names.is_empty() {
         return Ok(());
     }
-    client
-        .operation("createPartitions", async |client| {
-            let topics = names.iter().map(|name| CreatePartitionsTopic::default().with_name(topic_name(name)));
-            let mut topics: Vec<_> = topics.map(|topic| topic.with_count(count).with_assignments(None)).collect();
-            if let Some(assignment) = &assignment {
-                let names: Vec<&str> = names.iter().map(String::as_str).collect();
-                let present = client.metadata(Some(&names)).await?.topics;
-                for topic in &mut topics {
-                    let present = present.iter().find(|it| it.name.as_ref() == Some(&topic.name));
-                    let present = present.map_or(0, |topic| topic.partitions.len());
-                    topic.assignments =
-                        Some(assignment.iter().skip(present).map(|brokers| new_partition(brokers)).collect());
-                }
-            }
-            let request = CreatePartitionsRequest::default().with_topics(topics).with_timeout_ms(CHANGE_TIMEOUT_MS);
-            let response = client.call(To::Controller, |_| request).await?;
-            response
-                .results
-                .iter()
-                .try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
-                .map_err(unless_moved)
-        })
-        .await?;
-    Ok(())
-}
-
-fn new_partition(brokers: &[i32]) -> CreatePartitionsAssignment {
-    CreatePartitionsAssignment::default().with_broker_ids(brokers.iter().map(|id| (*id).into()).collect())
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let attempt = async |client: &mut Client| {
+        let present = if assignment.is_some() { client.metadata(Some(&names)).await?.topics } else { Vec::new() };
+        let extensions = names.iter().map(|name| {
+            let topic = present.iter().find(|it| it.name.as_ref().is_some_and(|it| it.as_str() == *name));
+            let first_new = topic.map_or(0, |topic| topic.partitions.len());
+            (*name, assignment.as_ref().map(|all| all.get(first_new..).unwrap_or_default()))
+        });
+        let extensions: Vec<_> = extensions.collect();
+        add_partitions(client, &extensions, count, CHANGE_TIMEOUT_MS).await.map_err(Error::unless_moved)
+    };
+    Ok(client.operation("createPartitions", attempt).await?)
 }
 
 async fn delete(client: &mut Client, options: &Options) -> Result<(), End> {
@@ -323,11 +299,10 @@ mod tests {
 
     #[test]
     fn a_topic_has_the_partitions_and_replicas_that_were_asked_for() {
-        let topic = |line| new_topic("t", &options(line));
-        let plain = topic("--config retention.ms=5 --config cleanup.policy=compact").unwrap();
-        assert_eq!((plain.num_partitions, plain.replication_factor, plain.configs.len()), (-1, -1, 2));
-        let assigned = topic("--replica-assignment 1:2,2:3").unwrap();
-        assert_eq!(assigned.assignments[1].broker_ids, [2, 3]);
+        let plain = options("--config retention.ms=5 --config cleanup.policy=compact");
+        let plain = new_topic("t", &plain).unwrap();
+        assert_eq!((plain.partitions, plain.replication_factor, plain.configs.len()), (None, None, 2));
+        assert_eq!(new_topic("t", &options("--replica-assignment 1:2,2:3")).unwrap().assignment[1], [2, 3]);
         for (line, message) in [
             ("--partitions 0", "The partitions must be greater than 0"),
             ("--replication-factor 0", "The replication factor must be between 1 and 32767 inclusive"),
@@ -335,7 +310,7 @@ mod tests {
             ("--replica-assignment 1,1:2", "Partition 1 has different replication factor: [1, 2]"),
             ("--replica-assignment a", "For input string: \"a\""),
         ] {
-            assert_eq!(topic(line).unwrap_err().stderr, message);
+            assert_eq!(new_topic("t", &options(line)).unwrap_err().stderr, message);
         }
     }
 

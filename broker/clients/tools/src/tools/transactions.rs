@@ -4,14 +4,11 @@ mod hanging;
 
 use jiff::Timestamp;
 use kafka_protocol::messages::{
-    InitProducerIdRequest, WriteTxnMarkersRequest,
-    describe_producers_response::ProducerState,
-    describe_transactions_response::TransactionState,
-    write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
+    describe_producers_response::ProducerState, describe_transactions_response::TransactionState,
 };
 use milena_client::{
-    Client, Coordinated, Error, To, TopicPartition, check, text, topic_name,
-    transactions::{Filter, describe, list, partitions, producers},
+    Client, Error, TopicPartition,
+    transactions::{self, Filter, describe, init_producer_id, list, partitions, producers},
 };
 
 use crate::{
@@ -62,7 +59,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
             let filter = Filter {
                 duration_ms: options.parsed("duration-filter")?.unwrap_or(-1),
                 pattern: options.value("transactional-id-pattern")?,
-                producers: &[],
+                ..Filter::ALL
             };
             let listed = client.operation("listTransactions", async |client| list(client, &filter).await).await;
             shell.say(listing(listed.map_err(failed("list transactions"))?));
@@ -85,7 +82,8 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         "find-hanging" => hanging::run(&mut client, &options, shell).await?,
         _ => {
             let id = options.required("transactionalId")?;
-            let fenced = client.operation("fenceProducer", async |client| fence(client, id).await).await;
+            let attempt = async |client: &mut Client| init_producer_id(client, Some(id), 30_000).await;
+            let fenced = client.operation("fenceProducer", attempt).await;
             fenced.map_err(failed(&format!("force terminate transactionalId `{id}`")))?;
         }
     }
@@ -196,42 +194,16 @@ async fn abort(client: &mut Client, options: &Options) -> Result<(), End> {
         let coordinator: i32 = options.parsed("coordinator-epoch")?.ok_or_else(|| missing("coordinator-epoch"))?;
         (producer, epoch, coordinator.max(0))
     };
-    let topic = WritableTxnMarkerTopic::default()
-        .with_name(topic_name(&partition.topic))
-        .with_partition_indexes(vec![partition.partition]);
-    let marker = WritableTxnMarker::default()
-        .with_producer_id(producer.into())
-        .with_producer_epoch(epoch)
-        .with_coordinator_epoch(coordinator_epoch)
-        .with_transaction_result(false)
-        .with_topics(vec![topic]);
-    let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
-    let aborted = client.operation("abortTransaction", async |client| {
-        let leaders = client.leaders([&partition]).await?;
-        for leader in leaders.into_keys() {
-            let response = client.call(To::Node(leader), |_| request.clone()).await?;
-            let topics = response.markers.iter().flat_map(|marker| &marker.topics);
-            topics.flat_map(|topic| &topic.partitions).try_for_each(|result| check(result.error_code, None))?;
-        }
-        Ok(())
-    });
-    aborted.await.map_err(failed(&format!("abort transaction of producer {producer} in {partition}")))
-}
-
-/// Aborts the transaction of a transactional id by fencing its producer.
-async fn fence(client: &mut Client, id: &str) -> Result<(), Error> {
-    let coordinator = client.coordinator(Coordinated::Transaction, id).await?;
-    let request = InitProducerIdRequest::default()
-        .with_transactional_id(Some(text(id).into()))
-        .with_transaction_timeout_ms(30_000)
-        .with_producer_id((-1).into())
-        .with_producer_epoch(-1);
-    let response = client.call(To::Node(coordinator), |_| request).await?;
-    check(response.error_code, None)
+    let attempt =
+        async |client: &mut Client| transactions::abort(client, &partition, producer, epoch, coordinator_epoch).await;
+    let aborted = client.operation("abortTransaction", attempt).await;
+    aborted.map_err(failed(&format!("abort transaction of producer {producer} in {partition}")))
 }
 
 #[cfg(test)]
 mod tests {
+    use milena_client::text;
+
     use super::*;
 
     #[test]

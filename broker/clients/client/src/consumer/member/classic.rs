@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use super::{Assignment, Member};
 use crate::{
-    client::{Client, Error, ResponseError, by_topic, check, text, topic_name},
+    client::{Client, Error, ResponseError, check, indexes_by_topic, text},
     groups::{Positions, assigned, embedded},
 };
 
@@ -125,12 +125,9 @@ impl Member {
         self.divided = partition_counts(client, subscriptions.iter().flatten()).await?;
         let shares =
             joined.members.iter().zip(assignor.assign(&subscriptions, &self.divided)).map(|(member, share)| {
-                let topics =
-                    by_topic(share.iter().map(|partition| (partition, ()))).into_iter().map(|(name, entries)| {
-                        let topic =
-                            consumer_protocol_assignment::TopicPartition::default().with_topic(topic_name(name));
-                        topic.with_partitions(entries.into_iter().map(|(index, ())| index).collect())
-                    });
+                let topics = indexes_by_topic(&share).map(|(name, indexes)| {
+                    consumer_protocol_assignment::TopicPartition::default().with_topic(name).with_partitions(indexes)
+                });
                 let assignment =
                     embed(&ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect()))?;
                 Ok(SyncGroupRequestAssignment::default()

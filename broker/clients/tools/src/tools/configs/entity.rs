@@ -1,5 +1,7 @@
 //! The entities that have configs: `--entity-type` and `--entity-name`, or their short forms.
 
+use milena_client::configs::ResourceType;
+
 use crate::{options::Options, shell::End};
 
 /// A value of `--entity-type`.
@@ -66,15 +68,15 @@ impl Kind {
         &name[..name.len() - 1]
     }
 
-    /// The type of resource in requests.
-    pub(super) fn resource(self) -> i8 {
+    /// The type of resource in requests. Only for the kinds that have configs.
+    pub(super) fn resource(self) -> ResourceType {
         match self {
-            Self::Topics => 2,
-            Self::Brokers => 4,
-            Self::BrokerLoggers => 8,
-            Self::ClientMetrics => 16,
-            Self::Groups => 32,
-            Self::Clients | Self::Users | Self::Ips => 0,
+            Self::Topics => ResourceType::Topic,
+            Self::Brokers => ResourceType::Broker,
+            Self::BrokerLoggers => ResourceType::BrokerLogger,
+            Self::ClientMetrics => ResourceType::ClientMetrics,
+            Self::Groups => ResourceType::Group,
+            Self::Clients | Self::Users | Self::Ips => unreachable!("these kinds have only quotas and credentials"),
         }
     }
 

@@ -1,12 +1,7 @@
 //! Quotas of users, clients and addresses. The protocol does not treat them as configs.
 
-use kafka_protocol::messages::{
-    AlterClientQuotasRequest, DescribeClientQuotasRequest,
-    alter_client_quotas_request::{EntityData, EntryData, OpData},
-    describe_client_quotas_request::ComponentData,
-    describe_client_quotas_response::EntryData as Quotas,
-};
-use milena_client::{Client, Error, To, check, text};
+use kafka_protocol::messages::describe_client_quotas_response::EntryData as Quotas;
+use milena_client::{Client, Error, quotas};
 use milena_metadata::{config_def::Value, quota::QuotaKind};
 
 use super::{
@@ -68,50 +63,18 @@ pub(super) fn check_values(present: &[Quotas], changes: &Changes) -> Result<(), 
 }
 
 pub(super) async fn alter(client: &mut Client, entities: &[Entity], changes: &Changes) -> Result<(), Error> {
-    let entity = entities.iter().map(|entity| {
-        let name = entity.name.as_deref().filter(|name| !name.is_empty()).map(text);
-        EntityData::default().with_entity_type(text(names(entity.kind).0)).with_entity_name(name)
-    });
-    let operations = changes.iter().map(|(key, value)| {
-        let number = value.as_ref().and_then(|value| value.parse().ok()).unwrap_or_default();
-        OpData::default().with_key(text(key)).with_value(number).with_remove(value.is_none())
-    });
-    let entry = EntryData::default().with_entity(entity.collect()).with_ops(operations.collect());
-    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-    client
-        .operation("alterClientQuotas", async |client| {
-            let response = client.call(To::Controller, |_| request.clone()).await?;
-            response
-                .entries
-                .iter()
-                .try_for_each(|entry| check(entry.error_code, entry.error_message.as_ref()))
-                .map_err(Error::at_once)
-        })
-        .await
+    let entity = entities.iter().map(|it| (names(it.kind).0, it.name.as_deref().filter(|name| !name.is_empty())));
+    let entity: Vec<_> = entity.collect();
+    let changes =
+        changes.iter().map(|(key, value)| (key.as_str(), value.as_ref().map(|it| it.parse().unwrap_or_default())));
+    let changes: Vec<_> = changes.collect();
+    client.operation("alterClientQuotas", async |client| quotas::alter(client, &entity, &changes).await).await?
 }
 
 /// The quotas that are set on the entities.
 pub(super) async fn of(client: &mut Client, entities: &[Entity]) -> Result<Vec<Quotas>, Error> {
-    let component = |entity: &Entity| {
-        let (match_type, name) = match entity.name.as_deref() {
-            Some("") => (1, None),
-            Some(name) => (0, Some(text(name))),
-            None => (2, None),
-        };
-        ComponentData::default()
-            .with_entity_type(text(names(entity.kind).0))
-            .with_match_type(match_type)
-            .with_match(name)
-    };
-    let request = DescribeClientQuotasRequest::default()
-        .with_components(entities.iter().map(component).collect())
-        .with_strict(true);
-    let response = client.operation("describeClientQuotas", async |client| {
-        let response = client.call(To::Any, |_| request.clone()).await?;
-        check(response.error_code, response.error_message.as_ref())?;
-        Ok(response.entries.unwrap_or_default())
-    });
-    response.await
+    let filter: Vec<_> = entities.iter().map(|it| (names(it.kind).0, it.name.as_deref())).collect();
+    client.operation("describeClientQuotas", async |client| quotas::describe(client, &filter).await).await
 }
 
 pub(super) fn print(quotas: &[Quotas], shell: &mut Shell) {
@@ -139,6 +102,7 @@ fn line(quotas: &Quotas) -> String {
 #[cfg(test)]
 mod tests {
     use kafka_protocol::messages::describe_client_quotas_response::{EntityData, ValueData};
+    use milena_client::text;
 
     use super::*;
 

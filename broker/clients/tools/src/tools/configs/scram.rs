@@ -1,15 +1,13 @@
-//! SCRAM credentials of users. The password stays in this process: the broker gets it salted and hashed.
+//! SCRAM credentials of users.
 
 use kafka_protocol::{
     ResponseError,
-    messages::{
-        AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
-        alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion},
-        describe_user_scram_credentials_request::UserName,
-        describe_user_scram_credentials_response::DescribeUserScramCredentialsResult as Credentials,
-    },
+    messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult as Credentials,
 };
-use milena_client::{Client, Error, To, check, text};
+use milena_client::{
+    Client, Error, check,
+    scram::{self, Password},
+};
 use milena_metadata::scram::{ITERATIONS, ScramMechanism};
 
 use super::Changes;
@@ -20,15 +18,18 @@ pub(super) fn is_mechanism(key: &str) -> bool {
     ScramMechanism::from_name(key).is_some()
 }
 
-/// The requests for these changes of a user's credentials. Kafka 4 accepts only one change of a user in each.
-pub(super) fn requests(user: &str, changes: &Changes) -> Result<Vec<AlterUserScramCredentialsRequest>, End> {
+/// A mechanism with its new password. `None` deletes the credential.
+type Change<'a> = (ScramMechanism, Option<Password<'a>>);
+
+/// Checks the changes of a user's credentials, and returns them in the order in which they are to be sent.
+pub(super) fn read<'a>(user: &str, changes: &'a Changes) -> Result<Vec<Change<'a>>, End> {
     if user.is_empty() {
         return Err(End::failed(
             "The use of --entity-default or --user-defaults is not allowed with User SCRAM Credentials using \
              --bootstrap-server.",
         ));
     }
-    let mut requests = Vec::new();
+    let mut read = Vec::new();
     for (key, value) in changes {
         let Some(mechanism) = ScramMechanism::from_name(key) else {
             return Err(End::failed(
@@ -36,21 +37,14 @@ pub(super) fn requests(user: &str, changes: &Changes) -> Result<Vec<AlterUserScr
                  --bootstrap-server.",
             ));
         };
-        let mut request = AlterUserScramCredentialsRequest::default();
-        if let Some(value) = value {
-            request.upsertions.push(upsertion(mechanism, value)?.with_name(text(user)));
-        } else {
-            let deletion = ScramCredentialDeletion::default().with_mechanism(mechanism.id());
-            request.deletions.push(deletion.with_name(text(user)));
-        }
-        requests.push(request);
+        read.push((mechanism, value.as_deref().map(|value| password(mechanism, value)).transpose()?));
     }
     // Deletions come last, so that the user keeps the old credential if a new one is rejected.
-    requests.sort_by_key(|request| request.upsertions.is_empty());
-    Ok(requests)
+    read.sort_by_key(|(_, password)| password.is_none());
+    Ok(read)
 }
 
-fn upsertion(mechanism: ScramMechanism, value: &str) -> Result<ScramCredentialUpsertion, End> {
+fn password(mechanism: ScramMechanism, value: &str) -> Result<Password<'_>, End> {
     let (name, minimum) = (mechanism.name(), *ITERATIONS.start());
     let Some((iterations, password)) = iterations_and_password(value) else {
         let form = "[password=...] or [iterations=...,password=...]";
@@ -60,13 +54,7 @@ fn upsertion(mechanism: ScramMechanism, value: &str) -> Result<ScramCredentialUp
         let message = format!("Iterations {iterations} is less than the minimum {minimum} required for {name}");
         return Err(End::failed(message));
     }
-    // The salt is text, as in Kafka, because some clients treat it as a C string.
-    let salt = format!("{:032x}", rand::random::<u128>());
-    Ok(ScramCredentialUpsertion::default()
-        .with_mechanism(mechanism.id())
-        .with_iterations(iterations)
-        .with_salted_password(mechanism.salted_password(password.as_bytes(), salt.as_bytes(), iterations).into())
-        .with_salt(salt.into()))
+    Ok(Password { text: password, iterations })
 }
 
 /// Reads `iterations=8192,password=secret`. The password is the whole rest, commas included.
@@ -79,22 +67,15 @@ fn iterations_and_password(value: &str) -> Option<(i32, &str)> {
     Some((iterations, rest.strip_prefix("password=")?))
 }
 
-pub(super) async fn alter(client: &mut Client, request: AlterUserScramCredentialsRequest) -> Result<(), Error> {
-    let response = client.operation("alterUserScramCredentials", async |client| {
-        let results = client.call(To::Controller, |_| request.clone()).await?.results;
-        results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
-    });
-    response.await
+pub(super) async fn alter(client: &mut Client, user: &str, (mechanism, password): Change<'_>) -> Result<(), Error> {
+    client
+        .operation("alterUserScramCredentials", async |client| scram::alter(client, user, mechanism, password).await)
+        .await
 }
 
 /// Prints the credentials of one user, or of all.
 pub(super) async fn describe(client: &mut Client, user: Option<&str>, shell: &mut Shell) -> Result<(), Error> {
-    let users = user.iter().map(|name| UserName::default().with_name(text(name)));
-    let request = DescribeUserScramCredentialsRequest::default().with_users(Some(users.collect()));
-    let response = client.operation("describeUserScramCredentials", async |client| {
-        let response = client.call(To::Any, |_| request.clone()).await?;
-        check(response.error_code, response.error_message.as_ref()).map(|()| response.results)
-    });
+    let response = client.operation("describeUserScramCredentials", async |client| scram::describe(client, user).await);
     for result in response.await?.iter().filter(|result| result.error_code != ResponseError::ResourceNotFound.code()) {
         check(result.error_code, result.error_message.as_ref())?;
         shell.say(line(result));

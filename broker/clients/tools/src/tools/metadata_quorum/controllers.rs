@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use kafka_protocol::messages::{AddRaftVoterRequest, add_raft_voter_request::Listener};
-use milena_client::{Client, Error, ResponseError, To, brokers, check, text};
+use kafka_protocol::messages::add_raft_voter_request::Listener;
+use milena_client::{Client, Error, ResponseError, brokers, text};
 use milena_protocol::kafka_uuid;
 use uuid::Uuid;
 
@@ -12,8 +12,6 @@ use crate::{
     options::Options,
     shell::{End, Shell},
 };
-
-const CHANGE_TIMEOUT_MS: i32 = 30_000;
 
 /// Makes the controller whose configuration is in `--command-config` a voter.
 pub(super) async fn add(client: &mut Client, options: &Options, shell: &mut Shell) -> Result<(), End> {
@@ -31,17 +29,7 @@ pub(super) async fn add(client: &mut Client, options: &Options, shell: &mut Shel
     let directory_id = meta.get("directory.id").and_then(|id| kafka_uuid::decode(id));
     let directory_id = directory_id.ok_or_else(|| End::failed(format!("No directory id found in {directory}")))?;
     if !options.has("dry-run") {
-        let done = client.operation("addRaftVoter", async |client| {
-            let request = AddRaftVoterRequest::default()
-                .with_cluster_id(None)
-                .with_timeout_ms(CHANGE_TIMEOUT_MS)
-                .with_voter_id(id)
-                .with_voter_directory_id(directory_id)
-                .with_listeners(listeners.clone());
-            let response = client.call(To::Controller, |_| request).await?;
-            check(response.error_code, response.error_message.as_ref())
-        });
-        done.await.map_err(End::of_class)?;
+        brokers::add_voter(client, id, directory_id, &listeners).await.map_err(End::of_class)?;
     }
     let verb = if options.has("dry-run") { "DRY RUN of adding" } else { "Added" };
     let end_points = listeners.iter().map(|it| end_point(&it.name, &it.host, it.port)).collect::<Vec<_>>().join(", ");

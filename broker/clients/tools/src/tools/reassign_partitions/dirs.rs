@@ -2,11 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use kafka_protocol::messages::{
-    AlterReplicaLogDirsRequest,
-    alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
-};
-use milena_client::{Client, ResponseError, To, TopicPartition, brokers, check, text, topic_name};
+use milena_client::{Client, ResponseError, TopicPartition, brokers};
 use tokio::time::{Instant, sleep};
 
 use super::plan::{Replica, joined, plural};
@@ -105,21 +101,7 @@ pub(super) async fn start_moves(
 
 /// Starts a move. Returns `false` if the broker has not created the replica yet.
 async fn start_move(client: &mut Client, replica: &Replica, dir: &str) -> Result<bool, End> {
-    let TopicPartition { topic, partition } = &replica.partition;
-    let topic = AlterReplicaLogDirTopic::default().with_name(topic_name(topic)).with_partitions(vec![*partition]);
-    let dir = AlterReplicaLogDir::default().with_path(text(dir)).with_topics(vec![topic]);
-    let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
-    let response = client.operation("alterReplicaLogDirs", async |client| {
-        client.call(To::Node(replica.broker), |_| request.clone()).await
-    });
-    let started = response.await.and_then(|response| {
-        response
-            .results
-            .iter()
-            .flat_map(|topic| &topic.partitions)
-            .try_for_each(|result| check(result.error_code, None))
-    });
-    match started {
+    match brokers::move_replica(client, replica.broker, &replica.partition, dir).await {
         Err(error) if !error.is(ResponseError::ReplicaNotAvailable) => {
             Err(End::failed(format!("Failed to alter dir for {replica}\n{}", error.with_class())))
         }

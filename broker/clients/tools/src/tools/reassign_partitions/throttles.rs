@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use milena_client::{
     Client, Error, brokers,
-    throttles::{self, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS, Resource, Transfers, alter},
+    configs::{Resource, alter},
+    throttles::{self, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS, Transfers},
 };
 
 use super::plan::{Plan, joined, plural};
@@ -15,14 +16,14 @@ const LOG_DIR_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 pub(super) async fn limit_transfers(client: &mut Client, transfers: &Transfers, rate: &str) -> Result<(), Error> {
     throttles::list_replicas(client, transfers).await?;
     for broker in transfers.values().flat_map(|it| it.sources.iter().chain(&it.destinations)).collect::<BTreeSet<_>>() {
-        alter(client, Resource::Broker(*broker), &[(LEADER_RATE, Some(rate)), (FOLLOWER_RATE, Some(rate))]).await?;
+        alter(client, &Resource::broker(*broker), &[(LEADER_RATE, Some(rate)), (FOLLOWER_RATE, Some(rate))]).await?;
     }
     Ok(())
 }
 
 pub(super) async fn limit_moves(client: &mut Client, plan: &Plan, rate: &str) -> Result<(), Error> {
     for broker in plan.dirs.keys().map(|replica| replica.broker).collect::<BTreeSet<_>>() {
-        alter(client, Resource::Broker(broker), &[(LOG_DIR_RATE, Some(rate))]).await?;
+        alter(client, &Resource::broker(broker), &[(LOG_DIR_RATE, Some(rate))]).await?;
     }
     Ok(())
 }
@@ -37,12 +38,12 @@ pub(super) async fn clear(client: &mut Client, plan: &Plan, shell: &mut Shell) -
         joined(&brokers, ",")
     ));
     for broker in brokers {
-        alter(client, Resource::Broker(broker), &[(LEADER_RATE, None), (FOLLOWER_RATE, None), (LOG_DIR_RATE, None)])
+        alter(client, &Resource::broker(broker), &[(LEADER_RATE, None), (FOLLOWER_RATE, None), (LOG_DIR_RATE, None)])
             .await?;
     }
     shell.say(format_args!("Clearing topic-level throttles on topic{} {}", plural(topics.len()), joined(&topics, ",")));
     for topic in topics {
-        alter(client, Resource::Topic(topic), &[(LEADER_REPLICAS, None), (FOLLOWER_REPLICAS, None)]).await?;
+        alter(client, &Resource::topic(topic), &[(LEADER_REPLICAS, None), (FOLLOWER_REPLICAS, None)]).await?;
     }
     Ok(())
 }

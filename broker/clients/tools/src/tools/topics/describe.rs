@@ -1,15 +1,12 @@
 //! `kafka-topics.sh --describe`.
 
-use std::collections::BTreeMap;
-
-use kafka_protocol::messages::{
-    BrokerId, DescribeConfigsRequest, DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest,
-    describe_configs_request::DescribeConfigsResource, describe_topic_partitions_request::Cursor,
-    describe_topic_partitions_request::TopicRequest,
-    list_partition_reassignments_request::ListPartitionReassignmentsTopics,
-    list_partition_reassignments_response::OngoingPartitionReassignment,
+use kafka_protocol::messages::BrokerId;
+use milena_client::{
+    Client, Error, TopicPartition, check,
+    configs::{Detail, describe_topics},
+    reassignments::ongoing_among,
+    topics,
 };
-use milena_client::{Client, Error, To, check, text, topic_name};
 use milena_protocol::kafka_uuid;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -21,7 +18,6 @@ use crate::{
     topic_filter::is_internal,
 };
 
-const TOPIC_RESOURCE: i8 = 2;
 /// The config source of a default value.
 const DEFAULT_CONFIG: i8 = 5;
 const PARTITIONS_PER_RESPONSE: i32 = 2_000;
@@ -112,58 +108,40 @@ async fn by_id(client: &mut Client, id: &str, options: &Options) -> Result<Vec<T
     }
 }
 
-/// Describes topics with their partitions, page by page. Brokers before Kafka 3.8 support only Metadata.
+/// Describes topics with their partitions. Brokers before Kafka 3.8 support only Metadata.
 async fn by_name(client: &mut Client, names: &[String], limit: i32) -> Result<Vec<Topic>, Error> {
+    let pages = match topics::describe(client, names, limit).await {
+        Err(error) if error.code.is_none() && error.is_unsupported_version() => {
+            return by_metadata(client, names).await;
+        }
+        pages => pages?,
+    };
+
     let mut topics: Vec<Topic> = Vec::new();
-    let mut cursor: Option<(String, i32)> = None;
-    loop {
-        let left = names.iter().filter(|name| cursor.as_ref().is_none_or(|(topic, _)| *name >= topic));
-        let left: Vec<TopicRequest> = left.map(|name| TopicRequest::default().with_name(topic_name(name))).collect();
-        if left.is_empty() {
-            return Ok(topics);
-        }
-        let request_cursor = cursor.as_ref().map(|(topic, partition)| {
-            Cursor::default().with_topic_name(topic_name(topic)).with_partition_index(*partition)
+    for described in pages {
+        let name = described.name.map(|name| name.to_string()).unwrap_or_default();
+        let partitions = described.partitions.into_iter().map(|partition| Partition {
+            index: partition.partition_index,
+            leader: Some(partition.leader_id.0).filter(|id| *id >= 0),
+            replicas: ids(&partition.replica_nodes),
+            in_sync: ids(&partition.isr_nodes),
+            eligible_leaders: Some(ids(partition.eligible_leader_replicas.as_deref().unwrap_or_default())),
+            last_known_eligible_leaders: Some(ids(partition.last_known_elr.as_deref().unwrap_or_default())),
+            changing: None,
         });
-        let request = DescribeTopicPartitionsRequest::default()
-            .with_topics(left)
-            .with_response_partition_limit(limit)
-            .with_cursor(request_cursor);
-        let response = match client.call(To::Any, |_| request).await {
-            Err(error) if error.class.ends_with("UnsupportedVersionException") => {
-                return by_metadata(client, names).await;
+        match topics.last_mut().filter(|topic| topic.name == name) {
+            Some(topic) => topic.partitions.extend(partitions),
+            None => {
+                topics.push(Topic {
+                    name,
+                    id: described.topic_id,
+                    partitions: partitions.collect(),
+                    configs: Vec::new(),
+                });
             }
-            response => response?,
-        };
-        for described in response.topics {
-            check(described.error_code, None).map_err(Error::at_once)?;
-            let name = described.name.map(|name| name.to_string()).unwrap_or_default();
-            let partitions = described.partitions.into_iter().map(|partition| Partition {
-                index: partition.partition_index,
-                leader: Some(partition.leader_id.0).filter(|id| *id >= 0),
-                replicas: ids(&partition.replica_nodes),
-                in_sync: ids(&partition.isr_nodes),
-                eligible_leaders: Some(ids(partition.eligible_leader_replicas.as_deref().unwrap_or_default())),
-                last_known_eligible_leaders: Some(ids(partition.last_known_elr.as_deref().unwrap_or_default())),
-                changing: None,
-            });
-            match topics.last_mut().filter(|topic| topic.name == name) {
-                Some(topic) => topic.partitions.extend(partitions),
-                None => {
-                    topics.push(Topic {
-                        name,
-                        id: described.topic_id,
-                        partitions: partitions.collect(),
-                        configs: Vec::new(),
-                    });
-                }
-            }
-        }
-        match response.next_cursor {
-            Some(next) => cursor = Some((next.topic_name.to_string(), next.partition_index)),
-            None => return Ok(sorted(topics)),
         }
     }
+    Ok(sorted(topics))
 }
 
 async fn by_metadata(client: &mut Client, names: &[String]) -> Result<Vec<Topic>, Error> {
@@ -197,15 +175,9 @@ fn ids(brokers: &[BrokerId]) -> Vec<i32> {
 }
 
 async fn add_configs(client: &mut Client, topics: &mut [Topic]) -> Result<(), Error> {
-    let resource = |topic: &Topic| {
-        let resource = DescribeConfigsResource::default().with_resource_type(TOPIC_RESOURCE);
-        resource.with_resource_name(text(&topic.name)).with_configuration_keys(None)
-    };
-    let requests = topics.chunks(TOPICS_AT_ONCE).map(|some| some.iter().map(resource).collect());
-    let requests: Vec<_> = requests.map(|some| DescribeConfigsRequest::default().with_resources(some)).collect();
     let mut results = Vec::new();
-    for request in requests {
-        results.extend(client.call(To::Any, |_| request).await?.results);
+    for some in topics.chunks(TOPICS_AT_ONCE) {
+        results.extend(describe_topics(client, some.iter().map(|topic| &topic.name), Detail::All).await?);
     }
     for result in results {
         check(result.error_code, result.error_message.as_ref()).map_err(Error::at_once)?;
@@ -222,33 +194,18 @@ async fn add_configs(client: &mut Client, topics: &mut [Topic]) -> Result<(), Er
 }
 
 async fn add_changes(client: &mut Client, topics: &mut [Topic]) -> Result<(), Error> {
-    let all = |topic: &Topic| {
-        let partitions = topic.partitions.iter().map(|partition| partition.index).collect();
-        ListPartitionReassignmentsTopics::default()
-            .with_name(topic_name(&topic.name))
-            .with_partition_indexes(partitions)
-    };
-    let request = ListPartitionReassignmentsRequest::default()
-        .with_timeout_ms(30_000)
-        .with_topics(Some(topics.iter().map(all).collect()));
-    let response = match client.call(To::Controller, |_| request).await {
+    let all =
+        topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| TopicPartition::new(&topic.name, it.index)));
+    let all: Vec<_> = all.collect();
+    let mut ongoing = match ongoing_among(client, Some(&all), 30_000).await {
         // A user who may not list reassignments still sees the topics.
         Err(error) if !error.is_retriable => return Ok(()),
-        response => response?,
+        ongoing => ongoing?,
     };
-    if check(response.error_code, None).is_err_and(|error| !error.is_retriable) {
-        return Ok(());
-    }
-    check(response.error_code, response.error_message.as_ref())?;
-    let changes: BTreeMap<(&str, i32), &OngoingPartitionReassignment> = response
-        .topics
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|it| ((&**topic.name, it.partition_index), it)))
-        .collect();
     for topic in topics {
         for partition in &mut topic.partitions {
-            let change = changes.get(&(&*topic.name, partition.index));
-            partition.changing = change.map(|change| (ids(&change.adding_replicas), ids(&change.removing_replicas)));
+            let change = ongoing.remove(&TopicPartition::new(&topic.name, partition.index));
+            partition.changing = change.map(|change| (change.adding, change.removing));
         }
     }
     Ok(())

@@ -5,19 +5,18 @@ use std::{
     time::Duration,
 };
 
-use kafka_protocol::messages::{
-    DescribeConfigsRequest, MetadataRequest, describe_configs_request::DescribeConfigsResource,
-    describe_configs_response::DescribeConfigsResourceResult, metadata_request::MetadataRequestTopic,
-};
 use milena_client::{
-    Client, Error, GroupKind, ResponseError, To, TopicPartition,
+    Client, Error, GroupKind, ResponseError, TopicPartition,
+    acls::{ALL, describe},
     amounts::counted,
-    check, groups,
+    check,
+    configs::{Config, Detail, describe_topics},
+    groups,
     mirrors::{Mirror, State, Topic},
-    share_groups, text, topic_name,
+    share_groups,
 };
 use milena_metadata::{
-    acl::{self, Acl},
+    acl::Acl,
     decide::{OFFSETS_TOPIC, is_internal},
 };
 use milena_mirror::{
@@ -35,7 +34,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::tools::cluster_mirrors::session::{Patterns, is_retriable_or_timeout, refusal};
 
-const TOPIC_RESOURCE: i8 = 2;
 const TOPICS_PER_REQUEST: usize = 500;
 /// How long the mirror may take to copy a group's offsets.
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(20);
@@ -184,10 +182,7 @@ impl<'a> Comparison<'a> {
 
     /// No broker lists the groups of a partition of `__consumer_offsets` that has no leader.
     async fn check_coordinators(&mut self) -> Option<Finding> {
-        let named = MetadataRequestTopic::default().with_name(Some(topic_name(OFFSETS_TOPIC)));
-        let request = MetadataRequest::default().with_topics(Some(vec![named])).with_allow_auto_topic_creation(false);
-        let response =
-            self.source.operation("metadata", async |client| client.call(To::Any, |_| request.clone()).await);
+        let response = self.source.operation("metadata", async |client| client.metadata(Some(&[OFFSETS_TOPIC])).await);
         match Box::pin(response).await.as_ref().map(Coordinators::of) {
             Ok(Coordinators::All(_)) => None,
             Ok(Coordinators::Hidden) => Some(Finding::Hidden(Coordinators::HIDDEN.to_owned())),
@@ -276,18 +271,12 @@ pub(in crate::tools::cluster_mirrors) async fn offsets(
     }
 }
 
-type Described = BTreeMap<String, Result<Vec<DescribeConfigsResourceResult>, Error>>;
+type Described = BTreeMap<String, Result<Vec<Config>, Error>>;
 
 async fn describe_configs(client: &mut Client, topics: &[&Topic]) -> Result<Described, Error> {
-    let resource = |topic: &&Topic| {
-        DescribeConfigsResource::default()
-            .with_resource_type(TOPIC_RESOURCE)
-            .with_resource_name(text(&topic.name))
-            .with_configuration_keys(None)
-    };
-    let request = DescribeConfigsRequest::default().with_resources(topics.iter().map(resource).collect());
-    let response = client.operation("describeConfigs", async |client| client.call(To::Any, |_| request.clone()).await);
-    let results = Box::pin(response).await?.results.into_iter();
+    let attempt =
+        async |client: &mut Client| describe_topics(client, topics.iter().map(|it| &it.name), Detail::All).await;
+    let results = Box::pin(client.operation("describeConfigs", attempt)).await?.into_iter();
     Ok(results
         .map(|result| (result.resource_name.to_string(), check(result.error_code, None).map(|()| result.configs)))
         .collect())
@@ -295,13 +284,9 @@ async fn describe_configs(client: &mut Client, topics: &[&Topic]) -> Result<Desc
 
 /// Returns all ACLs. A cluster without an authorizer has none.
 async fn describe_acls(client: &mut Client) -> Result<Vec<Acl>, Error> {
-    let request = acl::request_for_all();
-    let response = client.operation("describeAcls", async |client| {
-        let response = client.call(To::Any, |_| request.clone()).await?;
-        check(response.error_code, None).map(|()| response)
-    });
-    match Box::pin(response).await {
-        Ok(response) => acls::described(&response.resources).map_err(refusal),
+    let attempt = async |client: &mut Client| describe(client, &ALL).await.map_err(Error::with_default_message);
+    match Box::pin(client.operation("describeAcls", attempt)).await {
+        Ok(resources) => acls::described(&resources).map_err(refusal),
         Err(error) if error.is(ResponseError::SecurityDisabled) || error.is_unsupported_version() => Ok(Vec::new()),
         Err(error) => Err(error),
     }

@@ -3,14 +3,14 @@
 use std::{ops::Range, time::Duration};
 
 use futures_util::future::try_join;
-use milena_client::{Error, ResponseError, TopicPartition, mirrors::State, timestamp};
+use milena_client::{Error, Isolation, ResponseError, TopicPartition, fetch::FetchedBatch, mirrors::State, timestamp};
 use milena_mirror::verify::{
     Bounds, Finding, Marker, Stop, first_difference, is_same_batch,
     keys::{Difference, Keys, Read},
 };
 use tokio::time::Instant;
 
-use super::reader::{Isolation, RawBatch, Reader, Side};
+use super::reader::{Reader, Side, is_abort_marker, records_of};
 
 /// Maximum keys that the comparison of one partition keeps in memory.
 const KEYS_MAX: usize = 500_000;
@@ -100,14 +100,14 @@ impl Sides {
         for offset in (job.bounds.copy.start..stop_offset).rev() {
             let (partition, next) = (&job.partition, offset + 1);
             let producer_id = match self.copy.first_batch(partition, offset..next).await? {
-                Some(batch) if batch.is_abort_marker()? => batch.header.producer_id,
+                Some(batch) if is_abort_marker(&batch)? => batch.header.producer_id,
                 _ => break,
             };
             let is_at_source = offset < job.bounds.source.end
                 && match self.source.first_batch(partition, offset..next).await? {
                     Some(batch) => {
                         batch.header.producer_id == producer_id
-                            && (batch.header.records_count == 0 || batch.is_abort_marker()?)
+                            && (batch.header.records_count == 0 || is_abort_marker(&batch)?)
                     }
                     None => true,
                 };
@@ -155,11 +155,12 @@ impl Sides {
                     offsets.start = offsets.end;
                     return Ok(None);
                 }
-                (Some(source), Some(copy)) if is_same_batch(&source.bytes, &copy.bytes) => {
+                (Some(source), Some(copy)) if is_same_batch(source.bytes(), copy.bytes()) => {
                     offsets.start = source.header.next_offset().min(offsets.end);
                 }
                 (source, copy) => {
-                    let records = |batch: Option<RawBatch>| batch.and_then(|it| it.records().ok()).unwrap_or_default();
+                    let records =
+                        |batch: Option<FetchedBatch>| batch.and_then(|it| records_of(&it).ok()).unwrap_or_default();
                     let offset = first_difference(&records(source), &records(copy)).unwrap_or(offsets.start);
                     return Ok(Some(Finding::Different(format!("the first difference is at offset {offset}"))));
                 }

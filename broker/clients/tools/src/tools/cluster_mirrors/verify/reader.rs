@@ -1,25 +1,15 @@
 //! Reads one partition of one cluster as a consumer does, and keeps at most one response in memory.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeSet, VecDeque},
-    ops::Range,
-    time::Duration,
-};
+use std::{collections::VecDeque, ops::Range, time::Duration};
 
-use bytes::Bytes;
-use kafka_protocol::messages::{
-    FetchRequest,
-    fetch_request::{FetchPartition, FetchTopic},
-    fetch_response::PartitionData,
-};
+use kafka_protocol::messages::fetch_response::PartitionData;
 use milena_client::{
-    Client, Error, ResponseError, To, Topic, TopicPartition, check,
-    records::{Batch, corrupt},
-    topic_name,
+    Client, Error, Isolation, ResponseError, Topic, TopicPartition,
+    fetch::{Batches, Fetch, FetchedBatch, Position},
+    records::corrupt,
 };
 use milena_mirror::verify::{EmptyResponses, Record};
-use milena_protocol::{BatchHeader, control_record::ControlRecordType};
+use milena_protocol::control_record::ControlRecordType;
 use tokio::time::{Instant, sleep};
 
 const FETCH_BYTES: i32 = 4 << 20;
@@ -28,12 +18,6 @@ const BATCH_BYTES_MAX: usize = 128 << 20;
 const BATCH_RECORDS_MAX: usize = 1 << 21;
 /// How long a broker may respond without the next batch. Tiered storage or a quota causes empty responses.
 const EMPTY_TIMEOUT: Duration = Duration::from_mins(1);
-
-#[derive(Clone, Copy)]
-pub(super) enum Isolation {
-    Uncommitted = 0,
-    Committed = 1,
-}
 
 /// A client of one cluster, with the leaders of the topic that it has read last.
 pub(super) struct Side {
@@ -67,24 +51,10 @@ impl Side {
             };
             let leader = topic.leaders.get(partition.partition as usize).copied().flatten();
             let leader = leader.ok_or_else(|| Error::new(ResponseError::LeaderNotAvailable, None))?;
-            let fetch_partition = FetchPartition::default()
-                .with_partition(partition.partition)
-                .with_fetch_offset(offset)
-                .with_partition_max_bytes(bytes_max);
-            let wanted = FetchTopic::default()
-                .with_topic(topic_name(&partition.topic))
-                .with_topic_id(topic.id)
-                .with_partitions(vec![fetch_partition]);
-            let request = FetchRequest::default().with_isolation_level(isolation as i8).with_topics(vec![wanted]);
-
-            let response = client.call(To::Node(leader.node), |_| request).await?;
-            check(response.error_code, None)?;
+            let position = Position::new(&partition.topic, topic.id, partition.partition, offset);
+            let data = Fetch::new(bytes_max, isolation).send_one(client, leader.node, position).await?;
             *known = Some((partition.topic.clone(), topic));
-            // A broker that throttles leaves out the partition.
-            let partition_response = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-            let partition_response =
-                partition_response.unwrap_or_else(|| PartitionData::default().with_last_stable_offset(-1));
-            check(partition_response.error_code, None).inspect_err(|_| *known = None).map(|()| partition_response)
+            Ok(data.unwrap_or_else(|| PartitionData::default().with_last_stable_offset(-1)))
         });
         let fetched = Box::pin(fetched).await;
         fetched.map_err(|error| Error { message: format!("{} cannot be read: {error}", self.name), ..error })
@@ -107,7 +77,7 @@ impl Side {
         &mut self,
         partition: &TopicPartition,
         offsets: Range<i64>,
-    ) -> Result<Option<RawBatch>, Error> {
+    ) -> Result<Option<FetchedBatch>, Error> {
         let mut reader = Reader { fetch_bytes: 1, ..Reader::new(self, partition, offsets, Isolation::Uncommitted) };
         match reader.batch().await {
             Err(error) if error.is(ResponseError::OffsetOutOfRange) => Ok(None),
@@ -119,7 +89,7 @@ impl Side {
     pub(super) async fn has_records(&mut self, partition: &TopicPartition, offsets: Range<i64>) -> Result<bool, Error> {
         let mut reader = Reader::new(self, partition, offsets, Isolation::Uncommitted);
         while let Some(batch) = reader.batch().await? {
-            if batch.header.records_count > 0 && !batch.is_abort_marker()? {
+            if batch.header.records_count > 0 && !is_abort_marker(&batch)? {
                 return Ok(true);
             }
         }
@@ -143,34 +113,20 @@ async fn find_topic(client: &mut Client, name: &str) -> Result<Topic, Error> {
     found.unwrap_or_else(|| Err(Error::new(ResponseError::UnknownTopicOrPartition, None)))
 }
 
-/// A whole batch of any format.
-pub(super) struct RawBatch {
-    pub(super) header: BatchHeader,
-    pub(super) bytes: Bytes,
+pub(super) fn records_of(batch: &FetchedBatch) -> Result<Vec<Record>, Error> {
+    let (mut scratch, mut records) = (Vec::new(), Vec::new());
+    for record in batch.view().records_up_to(BATCH_BYTES_MAX, &mut scratch)? {
+        let record = record?;
+        if records.len() == BATCH_RECORDS_MAX {
+            return Err(corrupt(format!("the batch at offset {} has too many records", batch.header.base_offset)));
+        }
+        records.push(Record::new(record.offset, record.timestamp, record.key, record.value, record.headers()));
+    }
+    Ok(records)
 }
 
-impl RawBatch {
-    pub(super) fn records(&self) -> Result<Vec<Record>, Error> {
-        let (mut scratch, mut records) = (Vec::new(), Vec::new());
-        let Some(batch) = Batch::parse(&self.bytes)? else { return Ok(records) };
-        for record in batch.records_up_to(BATCH_BYTES_MAX, &mut scratch)? {
-            let record = record?;
-            if records.len() == BATCH_RECORDS_MAX {
-                return Err(corrupt(format!("the batch at offset {} has too many records", self.header.base_offset)));
-            }
-            records.push(Record::new(record.offset, record.timestamp, record.key, record.value, record.headers()));
-        }
-        Ok(records)
-    }
-
-    pub(super) fn is_abort_marker(&self) -> Result<bool, Error> {
-        let mut scratch = Vec::new();
-        let Some(batch) = Batch::parse(&self.bytes)?.filter(|_| self.header.attributes.is_control()) else {
-            return Ok(false);
-        };
-        let marker = batch.records_up_to(BATCH_BYTES_MAX, &mut scratch)?.next().transpose()?;
-        Ok(marker.and_then(|marker| ControlRecordType::parse(marker.key?)) == Some(ControlRecordType::Abort))
-    }
+pub(super) fn is_abort_marker(batch: &FetchedBatch) -> Result<bool, Error> {
+    Ok(batch.view().marker()? == Some(ControlRecordType::Abort))
 }
 
 /// A read of a range of offsets.
@@ -184,10 +140,7 @@ pub(super) struct Reader<'a> {
     /// Whether each response moves the end of `offsets` to its last stable offset.
     is_tail: bool,
     /// The rest of the last response.
-    bytes: Bytes,
-    /// First offsets and producers of aborted transactions that have not begun yet. The next one is last.
-    aborts_ahead: Vec<(i64, i64)>,
-    aborted_producers: BTreeSet<i64>,
+    batches: Batches,
     /// The records that [`Reader::fill`] has read.
     pub(super) records: VecDeque<Record>,
     /// Whether compaction has removed a record from the range that was read.
@@ -208,9 +161,7 @@ impl<'a> Reader<'a> {
             fetch_bytes: FETCH_BYTES,
             offsets,
             is_tail: false,
-            bytes: Bytes::new(),
-            aborts_ahead: Vec::new(),
-            aborted_producers: BTreeSet::new(),
+            batches: Batches::default(),
             records: VecDeque::new(),
             has_gap: false,
         }
@@ -223,30 +174,32 @@ impl<'a> Reader<'a> {
     }
 
     /// The next batch; `None` at the end.
-    pub(super) async fn batch(&mut self) -> Result<Option<RawBatch>, Error> {
+    pub(super) async fn batch(&mut self) -> Result<Option<FetchedBatch>, Error> {
         let (give_up, mut has_fetched) = (Instant::now() + EMPTY_TIMEOUT, false);
         let mut empty_responses = EmptyResponses::default();
         while !self.offsets.is_empty() {
-            let Some(header) = Batch::parse(&self.bytes)?.map(|batch| batch.header()) else {
+            let Some(batch) = self.batches.next_batch()? else {
                 if has_fetched {
                     self.side.pause(self.offsets.start, give_up).await?;
                 }
                 let end = self.fetch().await?;
-                if self.side.is_compacted && self.bytes.is_empty() && empty_responses.show_gap(self.offsets.start, end)
+                if self.side.is_compacted
+                    && self.batches.is_empty()
+                    && empty_responses.show_gap(self.offsets.start, end)
                 {
                     (self.offsets.start, self.has_gap) = (end, true);
                 }
                 has_fetched = true;
                 continue;
             };
-            let bytes = self.bytes.split_to(header.size_in_bytes());
+            let header = batch.header;
             if header.next_offset() <= self.offsets.start {
                 continue;
             }
 
             self.has_gap |= header.base_offset > self.offsets.start || header.records_count <= header.last_offset_delta;
             self.offsets.start = header.next_offset();
-            return Ok((header.base_offset < self.offsets.end).then_some(RawBatch { header, bytes }));
+            return Ok((header.base_offset < self.offsets.end).then_some(batch));
         }
         Ok(None)
     }
@@ -256,17 +209,11 @@ impl<'a> Reader<'a> {
         while self.records.is_empty() {
             let start = self.offsets.start;
             let Some(batch) = self.batch().await? else { break };
-            let header = &batch.header;
-            while let Some((_, producer)) = self.aborts_ahead.pop_if(|(first, _)| *first <= header.last_offset()) {
-                self.aborted_producers.insert(producer);
-            }
-            if batch.is_abort_marker()? {
-                self.aborted_producers.remove(&header.producer_id);
-            } else if !header.attributes.is_control() {
-                let is_aborted =
-                    header.attributes.is_transactional() && self.aborted_producers.contains(&header.producer_id);
-                for mut record in batch.records()?.into_iter().filter(|record| record.offset >= start) {
-                    record.aborted_producer = is_aborted.then_some(header.producer_id);
+            if batch.header.attributes.is_control() {
+                batch.view().marker()?;
+            } else {
+                for mut record in records_of(&batch)?.into_iter().filter(|record| record.offset >= start) {
+                    record.aborted_producer = batch.is_aborted.then_some(batch.header.producer_id);
                     self.records.push_back(record);
                 }
             }
@@ -282,15 +229,7 @@ impl<'a> Reader<'a> {
         if self.is_tail && partition_response.last_stable_offset >= 0 {
             self.offsets.end = partition_response.last_stable_offset;
         }
-        self.aborts_ahead = partition_response
-            .aborted_transactions
-            .iter()
-            .flatten()
-            .map(|it| (it.first_offset, it.producer_id.0))
-            .collect();
-        self.aborts_ahead.sort_by_key(|abort| Reverse(*abort));
-        self.aborted_producers.clear();
-        self.bytes = partition_response.records.unwrap_or_default();
+        self.batches = Batches::new(&partition_response);
         Ok(match self.isolation {
             Isolation::Uncommitted => partition_response.high_watermark,
             Isolation::Committed => partition_response.last_stable_offset,
