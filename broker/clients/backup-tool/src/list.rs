@@ -2,7 +2,7 @@
 
 use clap::Args;
 use milena_backup::catalog::Point;
-use milena_client::amounts::counted;
+use milena_utils::text::counted;
 use serde_json::json;
 
 use crate::error::Error;

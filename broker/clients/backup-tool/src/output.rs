@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use milena_backup::chunk::Chunk;
 use milena_protocol::Timestamp;
+use milena_utils::text::{printable, short_list};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of items that one message names.
@@ -15,27 +16,14 @@ pub(crate) fn now() -> Timestamp {
     jiff::Timestamp::now().as_millisecond()
 }
 
-/// Prints a result.
+/// Prints a result. It is escaped, because any client chooses the names of its groups.
 pub(crate) fn say(line: impl Display) {
-    _ = writeln!(io::stdout(), "{}", printable(line));
+    _ = writeln!(io::stdout(), "{}", printable(&line.to_string()));
 }
 
 /// Prints progress, a warning or an error.
 pub(crate) fn warn(line: impl Display) {
-    _ = writeln!(io::stderr(), "{}", printable(line));
-}
-
-/// Escapes control characters. Any client chooses the names of its groups.
-fn printable(line: impl Display) -> String {
-    let mut text = String::new();
-    for character in line.to_string().chars() {
-        if character.is_control() {
-            text.extend(character.escape_debug());
-        } else {
-            text.push(character);
-        }
-    }
-    text
+    _ = writeln!(io::stderr(), "{}", printable(&line.to_string()));
 }
 
 /// A time in UTC, as `--at` takes it.
@@ -45,12 +33,7 @@ pub(crate) fn time(time_ms: Timestamp) -> String {
 
 /// The first items of a list, with commas.
 pub(crate) fn some(items: impl IntoIterator<Item = impl Display>) -> String {
-    let mut items = items.into_iter();
-    let first: Vec<String> = items.by_ref().take(ITEMS_MAX).map(|item| item.to_string()).collect();
-    match items.count() {
-        0 => first.join(", "),
-        more => format!("{} and {more} more", first.join(", ")),
-    }
+    short_list(items, ITEMS_MAX)
 }
 
 /// A sentence that names the offsets of a chunk.
@@ -76,15 +59,5 @@ impl Progress {
             warn(line());
             *self = Self::new();
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_groups_name_cannot_add_a_line_or_steer_the_terminal() {
-        assert_eq!(printable("grüße\n\u{1b}[2J"), "grüße\\n\\u{1b}[2J");
     }
 }

@@ -11,7 +11,7 @@ use clap::Args;
 use milena_backup::catalog::{Catalog, Prune, Refusal};
 use milena_backup::manifest::Needs;
 use milena_backup::object::{Kind, Name, ObjectRef, seal};
-use milena_client::amounts::{counted, size};
+use milena_utils::text::{counted, size};
 
 use crate::error::Error;
 use crate::options::duration;

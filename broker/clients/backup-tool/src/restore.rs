@@ -16,9 +16,9 @@ use milena_backup::manifest::{Manifest, Needs};
 use milena_backup::object::Name;
 use milena_backup::restore::Replay;
 use milena_client::Client;
-use milena_client::amounts::counted;
 use milena_client::restore::{self, State};
 use milena_protocol::Timestamp;
+use milena_utils::text::counted;
 
 use crate::acls;
 use crate::error::Error;

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use clap::Args;
 use milena_client::Client;
-use milena_client::amounts::{counted, size};
+use milena_utils::text::{counted, size};
 use tokio::time::{Instant, sleep_until};
 
 use crate::error::Error;

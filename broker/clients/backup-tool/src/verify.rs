@@ -7,7 +7,7 @@ use milena_backup::catalog::Catalog;
 use milena_backup::chunk::Chunk;
 use milena_backup::manifest::{Manifest, Needs};
 use milena_backup::object::{Kind, Name, ObjectError, ObjectRef};
-use milena_client::amounts::{counted, size};
+use milena_utils::text::{counted, size};
 
 use crate::error::Error;
 use crate::list::state;

@@ -12,7 +12,6 @@
 pub mod access;
 pub mod acls;
 pub mod activity;
-pub mod amounts;
 pub mod brokers;
 mod client;
 pub mod configs;

@@ -1,5 +1,6 @@
 //! Formats the report as text for people, or as JSON for scripts.
 
+use milena_utils::text::printable;
 use serde_json::{Value, json};
 
 use crate::{
@@ -95,13 +96,6 @@ fn summary(findings: &[Finding]) -> String {
         (count > 0).then(|| format!("{count} {}{}", severity.name(), if count == 1 { "" } else { "s" }))
     });
     format!("{}.", list(counts))
-}
-
-/// Escapes control and direction characters, so that a client id cannot control the terminal or forge a line.
-fn printable(line: &str) -> String {
-    let escape =
-        |it: char| if matches!(it, '\'' | '"' | '\\') { it.to_string() } else { it.escape_debug().to_string() };
-    line.chars().map(escape).collect()
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::{
 };
 
 use jiff::Timestamp;
+use milena_utils::text::first_lines;
 
 use crate::kinds;
 
@@ -186,8 +187,7 @@ impl Observations {
 
 /// Keeps the first lines, and adds a line that counts the others.
 fn shortened(lines: Vec<String>) -> Vec<String> {
-    let more = lines.len().checked_sub(LINES_MAX).filter(|more| *more > 0).map(|more| format!("and {more} more"));
-    lines.iter().take(LINES_MAX).map(|line| line.chars().take(CHARACTERS_MAX).collect()).chain(more).collect()
+    first_lines(lines.iter().map(|line| line.chars().take(CHARACTERS_MAX).collect()), LINES_MAX)
 }
 
 /// Builds the command line for one of Milena's tools.

@@ -14,7 +14,8 @@ use std::{
 };
 
 use clap::Args;
-use milena_client::{Address, Client, Error, Servers, Settings, amounts::counted, defaults};
+use milena_client::{Address, Client, Error, Servers, Settings, defaults};
+use milena_utils::text::counted;
 
 pub use guard::Guard;
 pub use replicate::Replicate;

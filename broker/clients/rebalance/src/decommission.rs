@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use kafka_protocol::messages::describe_quorum_response::ReplicaState;
 use milena_client::{
-    Client, Error, ResponseError, To,
-    amounts::{counted, size},
-    brokers,
+    Client, Error, ResponseError, To, brokers,
     configs::{Resource, alter},
     quorum,
 };
+use milena_utils::text::{counted, size};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 

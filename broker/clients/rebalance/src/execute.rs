@@ -7,6 +7,7 @@ use milena_client::{
     Client, Error, ResponseError, TopicPartition,
     reassignments::{self, Ongoing},
 };
+use milena_utils::Backoff;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -75,7 +76,8 @@ pub async fn execute(
     let mut active: BTreeMap<&TopicPartition, Option<u64>> = plan.running.iter().map(|name| (name, None)).collect();
     let mut progress = Progress { moves: waiting.len() + active.len(), ..Progress::default() };
     let (mut skipped, mut bytes_done) = (Vec::new(), 0);
-    let (mut pause, mut next_measurement) = (PAUSE_MIN, Instant::now());
+    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+    let mut next_measurement = Instant::now();
 
     let mut ongoing = Ongoing::new();
     loop {
@@ -85,7 +87,7 @@ pub async fn execute(
         for (name, planned) in active.extract_if(.., |name, _| !ongoing.contains_key(name)) {
             let measured = progress.running.iter().find(|it| it.partition == *name).map(|it| it.bytes);
             bytes_done += measured.max(planned).unwrap_or_default();
-            pause = PAUSE_MIN;
+            backoff.reset();
         }
 
         let batch = next_batch(&mut waiting, &ongoing, &active);
@@ -102,8 +104,7 @@ pub async fn execute(
         if waiting.is_empty() && active.is_empty() {
             break;
         }
-        sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        sleep(backoff.next_pause()).await;
     }
 
     throttle::remove(client, plan).await?;

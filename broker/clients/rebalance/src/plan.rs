@@ -1,9 +1,12 @@
 //! Describes the changes that a command will make, and formats them for the user. This module does no IO.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+};
 
 use milena_client::TopicPartition;
-use milena_client::amounts::{counted, size};
+use milena_utils::text::{counted, short_list, size};
 
 use crate::{
     layout::{Layout, State},
@@ -165,9 +168,8 @@ fn loads<'a>(partitions: impl Iterator<Item = (&'a Vec<i32>, u64)>) -> BTreeMap<
 }
 
 /// Lists the first three names, and counts the others.
-pub(crate) fn some(names: &[impl ToString]) -> String {
-    let first = names.iter().take(3).map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    if names.len() > 3 { format!("{first} and {} more", names.len() - 3) } else { first }
+pub(crate) fn some(names: &[impl Display]) -> String {
+    short_list(names, 3)
 }
 
 #[cfg(test)]
@@ -194,13 +196,5 @@ mod tests {
         let BrokerChange { before, after, .. } = plan.brokers[0];
         assert_eq!(before, Load { replicas: 5, leaders: 5, bytes: 1_500_000 });
         assert_eq!(after, Load { replicas: 4, leaders: 3, bytes: 0 });
-    }
-
-    #[test]
-    fn sizes_have_decimal_units() {
-        assert_eq!(
-            [0, 999, 1000, 2_340_000_000, u64::MAX].map(size),
-            ["0 B", "999 B", "1.0 kB", "2.3 GB", "18446744.1 TB"]
-        );
     }
 }

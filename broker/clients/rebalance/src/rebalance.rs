@@ -1,6 +1,7 @@
 //! The plan of `milena rebalance`.
 
-use milena_client::{Client, Error, amounts::counted, reassignments};
+use milena_client::{Client, Error, reassignments};
+use milena_utils::text::counted;
 
 use crate::{
     layout::{Layout, State},

@@ -6,8 +6,8 @@ use milena_backup::chunk::Chunk;
 use milena_backup::object::Kind;
 use milena_backup::restore::{Batches, Request};
 use milena_client::Client;
-use milena_client::amounts::size;
 use milena_client::restore::{self, Append, Seal};
+use milena_utils::text::size;
 
 use super::plan::PlannedTopic;
 use crate::error::Error;

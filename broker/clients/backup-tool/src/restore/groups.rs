@@ -8,9 +8,9 @@ use milena_backup::manifest::GroupOffsets;
 use milena_client::restore::State;
 use milena_client::{
     Client, Coordinated, TopicPartition,
-    amounts::counted,
     groups::{self, Commits, Committed},
 };
+use milena_utils::text::counted;
 
 use super::Options;
 use super::plan::PlannedTopic;

@@ -8,13 +8,10 @@ use milena_backup::object::Name;
 use milena_backup::restore::{NO_LIMIT, Replay, restore_id};
 use milena_client::ResponseError;
 use milena_client::restore::{self, NewTopic, State, Status, Target};
-use milena_client::{
-    Client,
-    amounts::{counted, size},
-    pattern::Pattern,
-};
+use milena_client::{Client, pattern::Pattern};
 use milena_mirror::validation;
 use milena_protocol::Timestamp;
+use milena_utils::text::{counted, size};
 
 use super::groups::Groups;
 use super::{Options, replays};

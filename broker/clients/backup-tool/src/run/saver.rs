@@ -14,9 +14,9 @@ use milena_backup::manifest::Manifest;
 use milena_backup::object::Name;
 use milena_backup::partition::{FAILURE_TIMEOUT_MS, Partition};
 use milena_client::Client;
-use milena_client::amounts::size;
 use milena_client::hold::{self, NotHeld};
 use milena_protocol::LeaderEpoch;
+use milena_utils::text::size;
 use tokio::time::{Instant, sleep};
 
 use super::brokers::Brokers;

@@ -30,6 +30,7 @@ use kafka_protocol::{
     protocol::{Request, StrBytes},
 };
 use milena_net::kafka::{self, RequestError};
+use milena_utils::Backoff;
 use tokio::time::{Instant, sleep, timeout_at};
 
 pub use address::{Address, addresses};
@@ -160,6 +161,11 @@ impl Client {
         &self.settings
     }
 
+    /// The pauses between attempts.
+    pub(crate) fn backoff(&self) -> Backoff {
+        Backoff::new(self.settings.retry_backoff, self.settings.retry_backoff_max)
+    }
+
     /// Tells the user why the tool waits, unless the last warning said the same.
     pub(crate) fn warn_once(&mut self, line: &str) {
         if self.last_warning != line {
@@ -190,11 +196,12 @@ impl Client {
         name: &str,
         mut attempt: impl AsyncFnMut(&mut Self) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let (give_up, mut pause) = (Instant::now() + self.settings.operation_timeout, self.settings.retry_backoff);
+        let give_up = Instant::now() + self.settings.operation_timeout;
+        let mut backoff = self.backoff();
         loop {
             match timeout_at(give_up, attempt(self)).await {
                 Ok(Ok(value)) => return Ok(value),
-                Ok(Err(error)) => self.pause_after(error, name, give_up, &mut pause).await?,
+                Ok(Err(error)) => self.pause_after(error, name, give_up, &mut backoff).await?,
                 Err(_) => return Err(timed_out(name)),
             }
         }
@@ -206,7 +213,7 @@ impl Client {
         error: Error,
         name: &'a str,
         give_up: Instant,
-        pause: &'a mut Duration,
+        backoff: &'a mut Backoff,
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             if !error.is_retriable {
@@ -215,12 +222,12 @@ impl Client {
             if error.code.is_none() {
                 self.warn_once(&error.message);
             }
-            if Instant::now() + *pause >= give_up {
+            let pause = backoff.next_pause();
+            if Instant::now() + pause >= give_up {
                 return Err(if error.code.is_none() { timed_out(name) } else { error });
             }
 
-            sleep(*pause).await;
-            *pause = (*pause * 2).min(self.settings.retry_backoff_max);
+            sleep(pause).await;
             self.cluster = None;
             Ok(())
         })

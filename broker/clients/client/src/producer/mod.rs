@@ -244,7 +244,7 @@ impl Producer {
     }
 
     async fn deliver(&mut self) -> Result<(), Error> {
-        let mut pause = self.client.settings().retry_backoff;
+        let mut backoff = self.client.backoff();
         while self.queues.values().any(|queue| queue.len() > 0) {
             match self.round().await {
                 Err(error) if error.is_retriable => {
@@ -253,8 +253,7 @@ impl Producer {
                     }
                     self.links.clear();
                     self.next_refresh = Instant::now();
-                    sleep(pause).await;
-                    pause = (pause * 2).min(self.client.settings().retry_backoff_max);
+                    sleep(backoff.next_pause()).await;
                 }
                 outcome => outcome?,
             }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use milena_net::{identity_provider::with_truststore, rest::is_private};
 use milena_sasl::oauth::openid::{Expected, user_and_expiry};
+use milena_utils::text::printable;
 use serde_json::Value;
 
 use super::{Failure, Oidc, USER_CLAIM, now_ms, with_query};
@@ -62,7 +63,7 @@ impl Provider {
         let url = format!("{}/.well-known/openid-configuration", oidc.issuer.trim_end_matches('/'));
         let document = read(&url, oidc.service.send("GET", &url, None, REQUEST_TIME).await)?;
         if document["issuer"] != oidc.issuer {
-            let named = printable(document["issuer"].as_str().unwrap_or_default());
+            let named = excerpt(document["issuer"].as_str().unwrap_or_default());
             return Err(Failure::refused(format!(
                 "the provider reports the issuer \"{named}\", but console.oidc.issuer is \"{}\"",
                 oidc.issuer
@@ -202,12 +203,12 @@ pub(super) fn refusal(error: &str, description: &str) -> Failure {
     let is_about_client = ["invalid_client", "unauthorized_client"].contains(&error);
     let hint = if is_about_client { "; check console.oidc.client.id and console.oidc.client.secret" } else { "" };
     let joint = if description.is_empty() { "" } else { ": " };
-    Failure::refused(format!("the provider returned {}{joint}{}{hint}", printable(error), printable(description)))
+    Failure::refused(format!("the provider returned {}{joint}{}{hint}", excerpt(error), excerpt(description)))
 }
 
-/// Truncates an untrusted text and replaces its control characters, for a page or a log line.
-fn printable(text: &str) -> String {
-    text.chars().take(300).map(|it| if it.is_control() { ' ' } else { it }).collect()
+/// Truncates an untrusted text and escapes its control characters, for a page or a log line.
+fn excerpt(text: &str) -> String {
+    printable(&text.chars().take(300).collect::<String>())
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::{
 
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use milena_client::{Client, brokers, check};
+use milena_utils::text::binary_size;
 use tokio::time::Instant;
 
 use super::{layout::Layout, query_brokers};
@@ -103,8 +104,7 @@ fn largest_topic(log_dir: &DescribeLogDirsResult) -> Option<(&str, i64)> {
 }
 
 pub(super) fn size(bytes: i64) -> String {
-    let mebibytes = bytes as f64 / f64::from(1 << 20);
-    if mebibytes < 1024.0 { format!("{mebibytes:.1} MiB") } else { format!("{:.1} GiB", mebibytes / 1024.0) }
+    binary_size(bytes.max(0) as u64)
 }
 
 #[cfg(test)]

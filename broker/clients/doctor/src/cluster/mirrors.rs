@@ -6,6 +6,7 @@ use milena_client::{
     Client,
     mirrors::{Mirror, Request, State, Subject, Topic},
 };
+use milena_utils::text::and_more;
 
 use super::{LONG, SHORT, layout::Layout, within};
 use crate::{
@@ -81,9 +82,8 @@ fn judge_topic(seen: &mut Observations, mirror: &str, topic: &Topic) {
     }
 
     if let Some((index, error)) = topic.errors().next() {
-        let more = topic.errors().count() - 1;
-        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        seen.add(&kinds::MIRROR_ERROR, format!("{location}, partition {index}{more}: {error}"), []);
+        let partitions = and_more(index, topic.errors().count() - 1);
+        seen.add(&kinds::MIRROR_ERROR, format!("{location}, partition {partitions}: {error}"), []);
     }
     let unknown = list(topic.with_unknown_lag().map(|partition| partition.index));
     if !unknown.is_empty() {

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use milena_client::amounts::size;
+use milena_utils::text::size;
 
 use crate::{
     execute::Progress,

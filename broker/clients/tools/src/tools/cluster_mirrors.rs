@@ -11,17 +11,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::{
     Error,
-    amounts::counted,
     mirrors::{Change, Request, State},
 };
 use milena_mirror::secrets::{FILE_KEYS, embed};
+use milena_utils::text::{counted, printable};
 
 use crate::{
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Opt, Options, flag, value},
     shell::{End, Shell},
 };
+pub(super) use session::section;
 use session::{Patterns, Session, refusal};
-pub(super) use session::{printable, section};
 
 pub(super) const OPTIONS: &[Opt] = &[
     BOOTSTRAP_SERVER,

@@ -9,12 +9,12 @@ mod verify;
 use std::collections::BTreeSet;
 
 use milena_client::{
-    amounts::counted,
     defaults,
     registry::{Registry, RegistryError, URL},
 };
+use milena_utils::text::{counted, printable};
 
-use super::cluster_mirrors::{printable, section};
+use super::cluster_mirrors::section;
 use crate::{
     options::{Opt, Options, value},
     shell::{End, Shell},

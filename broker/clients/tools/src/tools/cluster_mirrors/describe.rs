@@ -4,9 +4,9 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use milena_client::{
     Error,
-    amounts::counted,
     mirrors::{Comparison, Group, Mirror, Partition, Progress, State, Topic, Unseen},
 };
+use milena_utils::text::{and_more, counted};
 
 use super::session::{Session, refusal, section};
 use crate::{
@@ -188,8 +188,7 @@ pub(super) fn problems(mirror: &Mirror) -> Vec<String> {
     errors.sort_by_key(|(_, subjects)| !subjects.is_empty());
     let errors = errors.into_iter().map(|(message, subjects)| match &subjects[..] {
         [] => message.to_owned(),
-        [subject] => format!("{subject}: {message}"),
-        [subject, others @ ..] => format!("{subject} and {} more: {message}", others.len()),
+        [subject, others @ ..] => format!("{}: {message}", and_more(subject, others.len())),
     });
     [section("Failed topics:", failed), section("Errors:", errors)].concat()
 }

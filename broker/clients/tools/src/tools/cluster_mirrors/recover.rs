@@ -8,13 +8,12 @@ use std::{
 };
 
 use milena_client::{
-    Client, Error, GroupKind, TopicPartition,
-    amounts::counted,
-    groups,
+    Client, Error, GroupKind, TopicPartition, groups,
     mirrors::{Change, Mirror, Request, State},
     timestamp,
 };
 use milena_mirror::failback::may_recover;
+use milena_utils::text::counted;
 use tokio::time::{Instant, sleep};
 
 use super::{

@@ -5,6 +5,7 @@ use milena_client::{
     mirrors::{Change, Mirror, Request, Response},
     pattern::Pattern,
 };
+use milena_utils::text::{first_lines, printable};
 
 use crate::shell::Shell;
 
@@ -122,26 +123,12 @@ pub(super) fn is_retriable_or_timeout(error: &Error) -> bool {
     error.is_retriable || error.class.ends_with(".TimeoutException")
 }
 
-/// Replaces characters that control a terminal or the direction of text. Names and messages come from the source
-/// cluster, so they are untrusted.
-pub(crate) fn printable(line: &str) -> String {
-    line.replace(
-        |char: char| char.is_control() || matches!(char, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'),
-        "?",
-    )
-}
-
 /// Returns the title, the first `LINES_MAX` lines, and a line that counts the rest. Returns nothing if there are no
 /// lines.
 pub(crate) fn section(title: &str, lines: impl IntoIterator<Item = String>) -> Vec<String> {
-    let mut lines = lines.into_iter();
-    let mut shown: Vec<String> = lines.by_ref().take(LINES_MAX).map(|line| format!("  {line}")).collect();
+    let mut shown: Vec<String> = first_lines(lines, LINES_MAX).iter().map(|line| format!("  {line}")).collect();
     if !shown.is_empty() {
         shown.insert(0, title.to_owned());
-    }
-    match lines.count() {
-        0 => {}
-        more => shown.push(format!("  and {more} more")),
     }
     shown
 }
@@ -149,11 +136,6 @@ pub(crate) fn section(title: &str, lines: impl IntoIterator<Item = String>) -> V
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_source_cannot_control_the_terminal() {
-        assert_eq!(printable("a\u{1b}[2J\n\u{9b}\u{202e}ü"), "a?[2J???ü");
-    }
 
     #[test]
     fn a_long_list_is_cut() {

@@ -7,10 +7,10 @@ use std::{
 
 use milena_client::{
     Error,
-    amounts::counted,
     mirrors::{Change, Comparison, Mirror, State, Topic, Transaction},
 };
 use milena_mirror::cutover::{CutOver, Step, ending};
+use milena_utils::text::counted;
 use tokio::time::{Instant, sleep};
 
 use super::{

@@ -15,17 +15,17 @@ use std::{
 use futures_util::future::join_all;
 use milena_client::{
     Client, Error, Servers, Settings, TopicPartition, Topics, addresses,
-    amounts::counted,
     mirrors::{Mirror, State, Topic},
     timestamp,
 };
 use milena_mirror::verify::{Bounds, Finding};
 use milena_protocol::kafka_uuid;
+use milena_utils::text::{counted, printable};
 use tokio::time::{Instant, sleep};
 
 use super::{
     describe,
-    session::{Session, is_retriable_or_timeout, printable, refusal, section},
+    session::{Session, is_retriable_or_timeout, refusal, section},
 };
 pub(super) use metadata::offsets as group_offsets;
 use metadata::{Comparison, Findings};

@@ -11,12 +11,10 @@ use milena_client::{
     registry::{Found, Lookup, Registry, URL},
 };
 use milena_schema::wire;
+use milena_utils::text::printable;
 
 use super::formatter::{Origin, escaped};
-use crate::{
-    shell::{End, Shell},
-    tools::cluster_mirrors::printable,
-};
+use crate::shell::{End, Shell};
 
 /// The classes of Confluent's console consumers, without their packages.
 const FORMATTERS: [&str; 3] = ["AvroMessageFormatter", "ProtobufMessageFormatter", "JsonSchemaMessageFormatter"];

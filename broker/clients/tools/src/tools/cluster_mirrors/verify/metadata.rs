@@ -8,7 +8,6 @@ use std::{
 use milena_client::{
     Client, Error, GroupKind, ResponseError, TopicPartition,
     acls::{ALL, describe},
-    amounts::counted,
     check,
     configs::{Config, Detail, describe_topics},
     groups,
@@ -30,6 +29,7 @@ use milena_mirror::{
         metadata::{compare_acls, compare_configs, is_compacted, offset_difference},
     },
 };
+use milena_utils::text::counted;
 use tokio::time::{Instant, sleep};
 
 use crate::tools::cluster_mirrors::session::{Patterns, is_retriable_or_timeout, refusal};
