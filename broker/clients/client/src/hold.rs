@@ -15,7 +15,6 @@ use milena_coordinator::transaction::hold::{
 
 use crate::client::{Client, Error, Node, OwnRequest};
 
-const MILENA_VERSION: i16 = 8;
 /// The timeout of requests that delay no commit. They may need a new connection, or wait three seconds for replicas.
 const RESPONSE_TIME: Duration = Duration::from_secs(4);
 /// The timeout of requests during a hold. The broker's own limit comes first.
@@ -32,7 +31,7 @@ pub struct Hold {
 /// The reason why commits were not held.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NotHeld {
-    /// A broker runs Apache Kafka, or the cluster's `milena.version` is too low.
+    /// A broker runs Apache Kafka, or has joined a Kafka cluster.
     Unsupported,
     /// The user lacks the permission.
     Denied,
@@ -122,8 +121,7 @@ async fn send(
     requests: BTreeMap<i32, Request>,
     time: Duration,
 ) -> Responses {
-    let encode =
-        |request: Request| OwnRequest { key: KEY, body: request.encode(), milena_version: MILENA_VERSION, time };
+    let encode = |request: Request| OwnRequest { key: KEY, body: request.encode(), time };
     let encoded: Vec<_> = requests.into_iter().map(|(broker, request)| (broker, encode(request))).collect();
     let requests: Vec<_> = encoded.iter().map(|(broker, request)| (&nodes[broker], request)).collect();
 
@@ -161,7 +159,7 @@ impl fmt::Display for NotHeld {
         match self {
             Self::Unsupported => write!(
                 formatter,
-                "the cluster cannot hold commits: that needs Milena on all nodes, and milena.version {MILENA_VERSION}"
+                "the cluster cannot hold commits: that needs Milena on all nodes, including the controllers"
             ),
             Self::Denied => write!(
                 formatter,

@@ -3,20 +3,16 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use bytes::Bytes;
 pub use milena_mirror::api::*;
 pub use milena_mirror::comparison::{Subject, Unseen};
 
-use crate::client::{Client, Error, OwnRequest, To};
+use crate::client::{Client, Error, OwnRequest, To, decode_json};
 
-/// The first `milena.version` with mirrors.
-const MILENA_VERSION: i16 = 4;
 /// How long a description waits for one broker.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Client {
-    /// Describes one mirror or all, merged from the responses of all brokers. Apache Kafka and older Milena releases
-    /// have none.
+    /// Describes one mirror or all, merged from the responses of all brokers. Apache Kafka has none.
     ///
     /// If a broker does not respond, each mirror gets an error, and that broker's partitions have no progress.
     ///
@@ -25,8 +21,8 @@ impl Client {
     pub async fn mirrors(&mut self, mirror: Option<&str>) -> Result<Vec<Mirror>, Error> {
         let request = Request::DescribeClusterMirrors { mirror: mirror.map(str::to_owned) };
         let (mut responses, mut silent) = (Vec::new(), Vec::new());
-        for (broker, reply) in self.call_own_on_all(&encode(&request, DESCRIBE_TIMEOUT)?).await? {
-            match reply.and_then(|body| body.map(decode).transpose()) {
+        for (broker, reply) in self.call_own_on_all(&OwnRequest::json(KEY, &request, DESCRIBE_TIMEOUT)?).await? {
+            match reply.and_then(|body| body.as_deref().map(decode_json::<Response>).transpose()) {
                 Ok(response) => responses.push(response.unwrap_or_default()),
                 Err(error) => silent.push((broker, error)),
             }
@@ -50,10 +46,10 @@ impl Client {
     /// Sends a request to any broker.
     ///
     /// # Errors
-    /// The broker rejects the request. `UnsupportedVersionException` if it runs Apache Kafka or an older Milena.
+    /// The broker rejects the request. `UnsupportedVersionException` if it runs Apache Kafka.
     pub async fn call_mirror_api(&mut self, request: &Request) -> Result<Response, Error> {
-        let request = encode(request, self.settings().operation_timeout)?;
-        decode(self.call_own(To::Any, &request).await?.ok_or_else(unsupported)?)
+        let request = OwnRequest::json(KEY, request, self.settings().operation_timeout)?;
+        decode_json(&self.call_own(To::Any, &request).await?.ok_or_else(unsupported)?)
     }
 
     /// Makes all brokers copy topics, configs, ACLs and group offsets now. Returns the brokers that could not.
@@ -62,10 +58,10 @@ impl Client {
     /// The list of brokers cannot be read.
     pub async fn refresh_mirror(&mut self, mirror: &str) -> Result<BTreeMap<i32, Error>, Error> {
         let request = Request::RefreshClusterMirror { mirror: mirror.to_owned() };
-        let request = encode(&request, self.settings().operation_timeout)?;
+        let request = OwnRequest::json(KEY, &request, self.settings().operation_timeout)?;
         let mut failures = BTreeMap::new();
         for (broker, reply) in self.call_own_on_all(&request).await? {
-            if let Err(error) = reply.and_then(|body| decode(body.ok_or_else(unsupported)?)) {
+            if let Err(error) = reply.and_then(|body| decode_json::<Response>(&body.ok_or_else(unsupported)?)) {
                 failures.insert(broker, error);
             }
         }
@@ -74,25 +70,9 @@ impl Client {
 }
 
 fn unsupported() -> Error {
-    let message = "The broker does not support mirrors: it runs Apache Kafka or an older Milena. Connect to the \
+    let message = "The broker does not support mirrors: it runs Apache Kafka. Connect to the \
         destination Milena cluster, not to the source.";
     Error::local("UnsupportedVersionException", message)
-}
-
-fn encode(request: &Request, time: Duration) -> Result<OwnRequest, Error> {
-    let body =
-        serde_json::to_vec(request).map_err(|error| Error::local("InvalidRequestException", error.to_string()))?;
-    Ok(OwnRequest { key: KEY, body, milena_version: MILENA_VERSION, time })
-}
-
-fn decode(body: Bytes) -> Result<Response, Error> {
-    let unreadable =
-        |why: String| Error::local("InvalidRequestException", format!("The response cannot be read: {why}"));
-    let (code, rest) = body.split_first_chunk().ok_or_else(|| unreadable("it is empty".to_owned()))?;
-    match i16::from_be_bytes(*code) {
-        0 => serde_json::from_slice(rest).map_err(|error| unreadable(error.to_string())),
-        code => Err(Error::of_code(code, std::str::from_utf8(rest).ok().filter(|message| !message.is_empty()))),
-    }
 }
 
 /// Groups the values by key, in the order of the keys. No list is empty.
@@ -119,7 +99,6 @@ fn merge_mirror(mut views: Vec<Mirror>) -> Option<Mirror> {
         mirror.diverged.extend(view.diverged);
         mirror.group_list = mirror.group_list.max(view.group_list);
         mirror.acls = mirror.acls.max(view.acls);
-        mirror.quarantines &= view.quarantines;
     }
 
     mirror.topics = grouped(mirror.topics, |topic| topic.name.clone()).into_iter().filter_map(merge_topic).collect();
@@ -183,15 +162,13 @@ mod tests {
 
     #[test]
     fn an_error_has_the_message_of_the_broker() {
+        let decode = decode_json::<Response>;
         assert_eq!(
-            decode(Bytes::from_static(b"\0\x2ano such mirror")),
+            decode(b"\0\x2ano such mirror"),
             Err(Error::new(ResponseError::InvalidRequest, Some("no such mirror")))
         );
-        assert_eq!(
-            decode(Bytes::from_static(b"\0\x1f")),
-            Err(Error::new(ResponseError::ClusterAuthorizationFailed, None))
-        );
-        assert_eq!(decode(Bytes::from_static(b"\0\0{}")), Ok(Response::default()));
-        assert!(decode(Bytes::from_static(b"\0")).is_err());
+        assert_eq!(decode(b"\0\x1f"), Err(Error::new(ResponseError::ClusterAuthorizationFailed, None)));
+        assert_eq!(decode(b"\0\0{}"), Ok(Response::default()));
+        assert!(decode(b"\0").is_err());
     }
 }

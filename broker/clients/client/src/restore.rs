@@ -22,7 +22,7 @@ use milena_mirror::restore::{Entry, KEY, Request, Response, Step, check_end, pad
 pub use milena_mirror::restore::{NewTopic, State, Status, Target};
 use tokio::time::sleep;
 
-use crate::client::{Client, Error, OwnRequest, RESTORE_VERSION, ResponseError, To};
+use crate::client::{Client, Error, OwnRequest, ResponseError, To};
 
 /// The name of the operation in timeout errors.
 const OPERATION: &str = "restoreTopic";
@@ -240,13 +240,13 @@ async fn throttle(time_ms: i32) {
 }
 
 fn encode(request: &Request<'_>, time: Duration) -> OwnRequest {
-    OwnRequest { key: KEY, body: request.encode(), milena_version: RESTORE_VERSION, time }
+    OwnRequest { key: KEY, body: request.encode(), time }
 }
 
 fn decode(body: Option<Bytes>) -> Result<Response, Error> {
     let body = body.ok_or_else(|| {
-        let message = "The broker cannot restore topics: it runs Apache Kafka or an older Milena. Restore into a current \
-            Milena cluster. To get a Kafka cluster, run \"milena storage release\" there afterwards.";
+        let message = "The broker cannot restore topics: it runs Apache Kafka. Restore into a Milena cluster. \
+            To get a Kafka cluster, run \"milena storage release\" there afterwards.";
         Error::local("UnsupportedVersionException", message)
     })?;
     let (code, rest) = body.split_first_chunk().ok_or_else(unreadable)?;

@@ -26,9 +26,9 @@ impl Connection {
         self.0.is_usable()
     }
 
-    /// The highest `milena.version` that the server supports; 0 for Apache Kafka.
-    pub(super) fn milena_version(&self) -> i16 {
-        self.0.milena_version()
+    /// Whether the server runs Milena. Apache Kafka supports no `milena.version`.
+    pub(super) fn is_milena(&self) -> bool {
+        self.0.milena_version() > 0
     }
 
     /// Requests the server's API versions and features.

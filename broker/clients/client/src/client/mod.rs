@@ -42,9 +42,8 @@ pub use topics::{Leader, Topic, Topics};
 
 pub(crate) use error::check_text;
 pub(crate) use link::Link;
-pub(crate) use own::OwnRequest;
+pub(crate) use own::{OwnRequest, decode_json};
 pub(crate) use partitions::{Offsets, indexes_by_topic, settle};
-pub(crate) use restores::RESTORE_VERSION;
 
 use connection::{Connection, failed};
 

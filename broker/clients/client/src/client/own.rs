@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
 use super::{Address, Client, Error, Node, Settings, To, connection::Connection};
@@ -12,13 +13,11 @@ use super::{Address, Client, Error, Node, Settings, To, connection::Connection};
 pub(crate) struct OwnRequest {
     pub(crate) key: i16,
     pub(crate) body: Vec<u8>,
-    /// A server has the request if it supports this `milena.version`.
-    pub(crate) milena_version: i16,
     /// The request's timeout.
     pub(crate) time: Duration,
 }
 
-/// The body of a response; `None` if the server does not support the request.
+/// The body of a response; `None` if the server runs Apache Kafka.
 type Reply = Result<Option<Bytes>, Error>;
 
 impl Client {
@@ -79,8 +78,14 @@ impl Client {
 }
 
 impl OwnRequest {
+    pub(crate) fn json(key: i16, body: &impl Serialize, time: Duration) -> Result<Self, Error> {
+        let body =
+            serde_json::to_vec(body).map_err(|error| Error::local("InvalidRequestException", error.to_string()))?;
+        Ok(Self { key, body, time })
+    }
+
     async fn send(&self, connection: &mut Connection) -> Reply {
-        if connection.milena_version() < self.milena_version {
+        if !connection.is_milena() {
             return Ok(None);
         }
         connection.call_own(self.key, &self.body, self.time).await.map(Some)
@@ -98,5 +103,15 @@ impl OwnRequest {
         };
         let response = self.send(&mut connection).await?;
         Ok((connection, response))
+    }
+}
+
+/// Reads a response that has an error code, and then JSON or the error's message.
+pub(crate) fn decode_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
+    let unreadable = |why: &str| Error::local("InvalidRequestException", format!("The response cannot be read: {why}"));
+    let (code, rest) = body.split_first_chunk().ok_or_else(|| unreadable("it is empty"))?;
+    match i16::from_be_bytes(*code) {
+        0 => serde_json::from_slice(rest).map_err(|error| unreadable(&error.to_string())),
+        code => Err(Error::of_code(code, std::str::from_utf8(rest).ok().filter(|message| !message.is_empty()))),
     }
 }

@@ -6,11 +6,8 @@ use milena_mirror::restore::{KEY, Request, Response};
 
 use super::{Client, Error, OwnRequest, To};
 
-/// The first `milena.version` with restores.
-pub(crate) const RESTORE_VERSION: i16 = 8;
-
 impl Client {
-    /// The topics with an unfinished restore that the client may describe. Apache Kafka and older releases have none.
+    /// The topics with an unfinished restore that the client may describe. Apache Kafka has none.
     ///
     /// # Errors
     /// No broker responds.
@@ -28,7 +25,7 @@ impl Client {
 
     async fn list_topics(&mut self, request: &Request<'_>) -> Result<BTreeSet<String>, Error> {
         let time = self.settings.request_timeout;
-        let request = OwnRequest { key: KEY, body: request.encode(), milena_version: RESTORE_VERSION, time };
+        let request = OwnRequest { key: KEY, body: request.encode(), time };
         let Some(body) = self.call_own(To::Any, &request).await? else { return Ok(BTreeSet::new()) };
         let response = body.strip_prefix(&[0, 0]).and_then(Response::decode);
         let response =

@@ -73,7 +73,7 @@ fn connections(visit: &Visit<'_>, layout: &Layout, activities: &[(i32, &Activity
         clients.entry(texts(&connection.peer)).or_default().push(connection);
     }
     let mut clients: Vec<_> = clients.iter().filter(|(peer, _)| view::is_wanted(visit, *peer)).collect();
-    // A broker uses its node id as its client id. Earlier releases send no software name.
+    // A broker uses its node id as its client id. Kafka's brokers may send no software name.
     let is_broker = |id: &str, software: &str| {
         (software.is_empty() || software.starts_with("milena"))
             && id.parse().is_ok_and(|id| layout.brokers.contains_key(&id))

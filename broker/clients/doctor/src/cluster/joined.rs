@@ -1,6 +1,4 @@
 //! Reports that Milena brokers have joined an Apache Kafka cluster, and replaces the advice that cannot work there.
-//!
-//! Only a broker knows whether it is joined: an upgraded Milena cluster may also have `milena.version` 0.
 
 use milena_client::activity::Activity;
 

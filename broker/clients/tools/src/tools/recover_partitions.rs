@@ -108,7 +108,7 @@ async fn list(client: &mut Client, only: Option<&str>) -> Result<(i32, Vec<Topic
         }
     }
     Err(End::failed(format!(
-        "No broker can make a plan. {} If the brokers run Apache Kafka or an older Milena, the last resort is \
+        "No broker can make a plan. {} If the brokers run Apache Kafka, the last resort is \
          kafka-leader-election.sh --election-type unclean.",
         reasons.join(" ")
     )))

@@ -1,5 +1,5 @@
 //! `--recover`: deletes failed and diverged topics, so that the mirror copies them again. The brokers quarantine the
-//! local logs, but an older broker erases them. The command first lists what it will delete, and asks for confirmation.
+//! local logs. The command first lists what it will delete, and asks for confirmation.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -65,7 +65,7 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
 
     let logs = read_logs(&mut session.client, &topics).await;
     let offsets = Box::pin(offsets_of_groups(&mut session.client, &topics)).await;
-    session.say(plan(&topics, &logs, mirror.quarantines));
+    session.say(plan(&topics, &logs));
     session.say(offsets.unwrap_or_else(|error| vec![format!("The group offsets cannot be listed: {error}")]));
     let tiered = only_tiered(&logs);
     let is_tiered = |topic: &&Doomed| topic.was_own && tiered.iter().any(|(it, _)| it.topic == topic.name);
@@ -99,7 +99,7 @@ pub(super) async fn run(session: &mut Session<'_>, options: &Options) -> Result<
         session.call(&Request::ChangeMirrorTopics { mirror, topics, change: Change::Recover }).await?;
     }
     session.say([format!("Deleted the copy of {}.", counted(topics.len(), "topic"))]);
-    if mirror.quarantines && logs.values().any(|log| log.local_start < log.offsets.end) {
+    if logs.values().any(|log| log.local_start < log.offsets.end) {
         session.say([
             "The logs are quarantined, not erased. On the brokers listed above, \"milena storage aside\" lists and \
              exports them."
@@ -158,7 +158,7 @@ fn only_tiered(logs: &Logs) -> BTreeSet<(&TopicPartition, i64)> {
 }
 
 /// Describes what will happen to each partition. The list is never truncated.
-fn plan(topics: &[Doomed], logs: &Logs, quarantines: bool) -> Vec<String> {
+fn plan(topics: &[Doomed], logs: &Logs) -> Vec<String> {
     let mut lines =
         vec!["This deletes the following topics on this cluster, with their configs and group offsets:".to_owned()];
     for topic in topics {
@@ -181,13 +181,6 @@ fn plan(topics: &[Doomed], logs: &Logs, quarantines: bool) -> Vec<String> {
         lines.push(
             "Records that are only in remote storage are LOST, unless the source has them. Read them with a consumer \
              first."
-                .to_owned(),
-        );
-    }
-    if !quarantines {
-        lines.push(
-            "A broker in this cluster runs an earlier release. It DELETES its logs of these topics instead of \
-             quarantining them. Upgrade that broker first."
                 .to_owned(),
         );
     }
@@ -306,7 +299,7 @@ mod tests {
         let log =
             |index, offsets, local_start| (TopicPartition::new("t", index), Log { leader: 2, offsets, local_start });
         let logs = [log(0, 3..10, 3), log(2, 5..5, 5), log(3, 0..9, 6)].into();
-        let lines = plan(&[topic], &logs, true);
+        let lines = plan(&[topic], &logs);
         let expected = [
             "  t has failed: why",
             "    t-0: the offsets 3 to 9 are quarantined on broker 2",

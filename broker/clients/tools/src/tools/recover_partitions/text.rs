@@ -25,8 +25,6 @@ pub(super) fn details(Waiting { name, state, plan }: &Waiting) -> String {
         lines.push(format!("If you can, first start broker {brokers} with all disks. That loses nothing."));
     }
     match plan.way {
-        // An election does not help a partition that has a leader.
-        Way::RequestAgain(_) if state.leader.is_some() => {}
         Way::DeclareLost(id) if state.leader == Some(id) && !plan.start_first.is_empty() => {
             lines.push("The partition may lose its leader meanwhile, and then needs another plan.".to_owned());
         }
@@ -89,11 +87,7 @@ fn has_loss(way: Way) -> bool {
 
 fn steps(TopicPartition { topic, partition }: &TopicPartition, way: Way) -> Option<String> {
     let step = match way {
-        Way::Wait | Way::Elect(_) | Way::DeclareLost(_) | Way::StartBrokers => return None,
-        Way::RequestAgain(id) => format!(
-            "If broker {id} runs an older release, upgrade it, or accept an unknown loss with: milena leader-election \
-             --bootstrap-server HOST:PORT --election-type unclean --topic {topic} --partition {partition}"
-        ),
+        Way::Wait | Way::RequestAgain(_) | Way::Elect(_) | Way::DeclareLost(_) | Way::StartBrokers => return None,
         Way::RepairOffline(id) => format!(
             "Stop broker {id}, run \"milena repair LOG_DIR/{topic}-{partition} --yes\" on its machine, and start it \
              again. Then run this command again. If a broker returns later with the removed records, copy them back with: \
