@@ -206,6 +206,21 @@ fn the_default_addresses_of_the_tools_are_in_one_place() {
     assert_eq!(files, [Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/client/src/defaults.rs")]);
 }
 
+/// The client knows the versions and the errors of each request, so that all tools treat them alike.
+#[test]
+fn only_the_client_builds_the_requests_of_the_tools() {
+    let builds_request = |path: &PathBuf| {
+        let code = code(path);
+        ["Request::default()", "request_for_", ".call_up_to(", "client.call(", ".call(To::"]
+            .iter()
+            .any(|it| code.contains(it))
+    };
+    let (client, others): (Vec<_>, Vec<_>) =
+        crates_in("broker/clients").into_iter().partition(|it| it.ends_with("/client"));
+    assert!(sources_of(client).iter().any(builds_request), "requests look as this test expects");
+    assert_eq!(sources_of(others).into_iter().filter(builds_request).collect::<Vec<_>>(), Vec::<PathBuf>::new());
+}
+
 #[test]
 fn the_console_escapes_all_text() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/console/src");
