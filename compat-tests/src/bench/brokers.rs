@@ -1,15 +1,14 @@
 //! The two brokers as processes: the same `server.properties` for both, each on the broker's core.
 
 use std::{
-    fs::{self, File},
+    fs,
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
-    thread::sleep,
+    process::Command,
     time::{Duration, Instant},
 };
 
-use milena_test_nodes::{free_port, signal};
+use milena_test_nodes::{Process, free_port};
 
 use super::{PATIENCE, REFERENCE, pinned, wire};
 use crate::{
@@ -32,6 +31,8 @@ const JVM_AS_SHIPPED: [&str; 9] = [
 
 /// How often a broker that starts is asked whether it answers.
 const ASK_INTERVAL: Duration = Duration::from_micros(500);
+/// The same where the start time is not measured.
+const SLOW_ASK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Which broker.
 #[derive(Clone)]
@@ -109,7 +110,7 @@ pub(crate) struct Started {
 
 /// A running broker. It is killed when this is dropped.
 pub(crate) struct Broker {
-    child: Child,
+    process: Process,
     dir: PathBuf,
     address: SocketAddr,
     /// The listener with TLS, if there is one.
@@ -122,16 +123,19 @@ pub(crate) struct Broker {
 impl Broker {
     /// Starts a broker on an empty directory.
     pub(crate) fn start(program: &Program, dir: &Path) -> Outcome<(Self, Started)> {
-        let (mut broker, format) = Self::launch(program, dir, &free_ports(1), 0, "", pinned::BROKER_CORE)?;
+        let ports = free_ports(1);
+        let format = prepare(program, dir, &ports, 0, "")?;
+        let mut broker = Self::launch(program, dir, &ports, 0, pinned::BROKER_CORE)?;
         let start = broker.await_first_answer(program.executable())?;
         Ok((broker, Started { format, start }))
     }
 
     /// Starts a broker with a second listener, which has TLS.
     pub(crate) fn start_with_tls(program: &Program, dir: &Path) -> Outcome<Self> {
-        let ports = Ports { tls: Some(free_port()), ..free_ports(1)[0] };
-        let (mut broker, _) = Self::launch(program, dir, &[ports], 0, "", pinned::BROKER_CORE)?;
-        broker.await_first_answer(program.executable())?;
+        let ports = [Ports { tls: Some(free_port()), ..free_ports(1)[0] }];
+        prepare(program, dir, &ports, 0, "")?;
+        let mut broker = Self::launch(program, dir, &ports, 0, pinned::BROKER_CORE)?;
+        broker.await_answer(SLOW_ASK_INTERVAL)?;
         Ok(broker)
     }
 
@@ -160,9 +164,9 @@ impl Broker {
         let (ports, dir_of) = (free_ports(count), |index: usize| dir.join(index.to_string()));
         (0..count).try_for_each(|index| prepare(program, &dir_of(index), &ports, index, more).map(drop))?;
         let started = Instant::now();
-        let launch = |index| Self::launch_prepared(program, &dir_of(index), &ports, index, pinned::BOTH_CORES);
+        let launch = |index| Self::launch(program, &dir_of(index), &ports, index, pinned::BOTH_CORES);
         let mut nodes = (0..count).map(launch).collect::<Outcome<Vec<_>>>()?;
-        nodes.iter_mut().try_for_each(|node| node.await_answer(started + PATIENCE, Duration::from_millis(10)))?;
+        nodes.iter_mut().try_for_each(|node| node.await_answer(SLOW_ASK_INTERVAL))?;
         Ok((nodes, started))
     }
 
@@ -180,39 +184,24 @@ impl Broker {
         properties: impl Fn(&str) -> Outcome<String>,
     ) -> Outcome<Vec<Self>> {
         let launch = |index: usize| {
-            let more = properties(&ports[index].listeners())?;
-            Ok(Self::launch(program, &dir.join(index.to_string()), ports, index, &more, cores)?.0)
+            let dir = dir.join(index.to_string());
+            prepare(program, &dir, ports, index, &properties(&ports[index].listeners())?)?;
+            Self::launch(program, &dir, ports, index, cores)
         };
         let mut nodes = (0..ports.len()).map(launch).collect::<Outcome<Vec<_>>>()?;
-        for node in &mut nodes {
-            node.await_answer(Instant::now() + PATIENCE, Duration::from_millis(10))?;
-        }
+        nodes.iter_mut().try_for_each(|node| node.await_answer(SLOW_ASK_INTERVAL))?;
         Ok(nodes)
     }
 
-    /// Starts the process of one node, and returns it with the time that formatting took.
-    fn launch(
-        program: &Program,
-        dir: &Path,
-        ports: &[Ports],
-        index: usize,
-        more: &str,
-        cores: &'static str,
-    ) -> Outcome<(Self, Option<Duration>)> {
-        let format = prepare(program, dir, ports, index, more)?;
-        Ok((Self::launch_prepared(program, dir, ports, index, cores)?, format))
-    }
+    /// Starts the process of a node that is [prepared](prepare).
+    fn launch(program: &Program, dir: &Path, ports: &[Ports], index: usize, cores: &'static str) -> Outcome<Self> {
+        let mut command = program.command_on(cores, "kafka.Kafka");
+        command.arg(dir.join("server.properties")).current_dir(dir).env("CLUSTER_ID", cluster_id(ports[0].plain));
+        let (name, log) = (format!("the node in {}", dir.display()), dir.join("broker.log"));
+        let process = Process::try_spawn_with_log(&name, &mut command, &log)?;
 
-    fn launch_prepared(
-        program: &Program,
-        dir: &Path,
-        ports: &[Ports],
-        index: usize,
-        cores: &'static str,
-    ) -> Outcome<Self> {
-        let child = spawn(program, dir, ports[0].plain, cores)?;
         let cluster: Vec<_> = ports.iter().map(|ports| SocketAddr::from((Ipv4Addr::LOCALHOST, ports.plain))).collect();
-        Ok(Self { child, dir: dir.to_path_buf(), address: cluster[index], tls_port: ports[index].tls, cluster, cores })
+        Ok(Self { process, dir: dir.to_owned(), address: cluster[index], tls_port: ports[index].tls, cluster, cores })
     }
 
     pub(crate) fn tls_port(&self) -> Option<u16> {
@@ -227,13 +216,12 @@ impl Broker {
         self.cores
     }
 
-    /// What it has printed.
-    pub(crate) fn log(&self) -> Outcome<String> {
-        Ok(fs::read_to_string(self.dir.join("broker.log"))?)
+    pub(crate) fn process(&self) -> &Process {
+        &self.process
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.pid()
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -242,13 +230,13 @@ impl Broker {
 
     /// Stops the process where it is, so that it costs nothing while the other one is measured.
     pub(crate) fn pause(&self) {
-        signal(&self.child, "STOP");
+        self.process.try_signal("STOP").expect("the process exists");
     }
 
     /// Lets a paused process go on, and waits until it answers.
     pub(crate) fn resume(&mut self) -> Outcome {
-        signal(&self.child, "CONT");
-        self.await_answer(Instant::now() + PATIENCE, Duration::from_millis(10))
+        self.process.try_signal("CONT")?;
+        self.await_answer(SLOW_ASK_INTERVAL)
     }
 
     /// Its log dir.
@@ -269,30 +257,14 @@ impl Broker {
         let give_up = Instant::now() + PATIENCE;
         while fs::read_link(&exe).is_ok_and(|running| running != executable) && Instant::now() < give_up {}
         let executed = Instant::now();
-        self.await_answer(give_up, ASK_INTERVAL)?;
+        self.await_answer(ASK_INTERVAL)?;
         Ok(executed.elapsed())
     }
 
-    fn await_answer(&mut self, give_up: Instant, interval: Duration) -> Outcome {
-        while !wire::brokers_known(self.address).is_ok_and(|brokers| brokers == self.cluster.len()) {
-            if let Some(status) = self.child.try_wait()? {
-                say(self.log()?.lines().last().unwrap_or_default());
-                return Err(format!("ended with {status}: see {}/broker.log", self.dir.display()).into());
-            }
-            if Instant::now() > give_up {
-                return Err(format!("does not answer: see {}/broker.log", self.dir.display()).into());
-            }
-            sleep(interval);
-        }
+    fn await_answer(&mut self, interval: Duration) -> Outcome {
+        let knows_all = |_: &Process| wire::brokers_known(self.address).ok().filter(|it| *it == self.cluster.len());
+        self.process.try_until("it answers", PATIENCE, interval, knows_all)?;
         Ok(())
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        // It may have ended already, or be stopped: SIGKILL reaches it there too.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -308,13 +280,6 @@ fn prepare(program: &Program, dir: &Path, ports: &[Ports], index: usize, more: &
     let properties = dir.join("server.properties");
     fs::write(&properties, properties_text(ports, index, &dir.join("data")) + more)?;
     matches!(program, Program::Kafka { .. }).then(|| format(program, &properties, ports)).transpose()
-}
-
-fn spawn(program: &Program, dir: &Path, first_port: u16, cores: &str) -> Outcome<Child> {
-    let log = File::create(dir.join("broker.log"))?;
-    let mut command = program.command_on(cores, "kafka.Kafka");
-    command.arg(dir.join("server.properties")).current_dir(dir).env("CLUSTER_ID", cluster_id(first_port));
-    Ok(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?)
 }
 
 fn format(program: &Program, properties: &Path, ports: &[Ports]) -> Outcome<Duration> {

@@ -1,27 +1,28 @@
-//! What both clusters share: a directory, ports, a configuration file and a child process.
+//! One node of Milena or Kafka: its directory, ports, configuration file and process.
 
 use std::{
     collections::BTreeMap,
     fmt::Write as _,
     fs::{self, File},
     io::Write as _,
-    os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
-    time::{Duration, Instant},
+    process::Command,
+    time::Duration,
 };
 
 use kafka_protocol::messages::MetadataRequest;
-use rustix::process::{Pid, Signal, kill_process};
+use milena_test_nodes::{Process, shell_code, tied_command};
 use tempfile::TempDir;
 
-use super::{Config, SOURCES, free_port};
+use super::{SOURCES, free_port};
 use crate::{Outcome, raw::Connection};
 
 /// Before this, a broker that does not answer is still starting: on a busy machine a JVM needs a minute.
 const START_TIMEOUT: Duration = Duration::from_mins(5);
 /// Before this, a broker that was asked to stop is still stopping.
 const STOP_TIMEOUT: Duration = Duration::from_mins(5);
+
+const NOT_RUNNING: &str = "not running";
 
 /// What stands in every `server.properties` here, beside ports and directories.
 ///
@@ -46,6 +47,8 @@ pub(crate) const USUAL_SETTINGS: &str = "process.roles=broker,controller\n\
 
 /// One broker's directory, addresses and process.
 pub(crate) struct Node {
+    /// It comes first, so that it is killed before its directory is removed.
+    process: Option<Process>,
     dir: TempDir,
     scratch: PathBuf,
     /// `host:port` for clients.
@@ -53,14 +56,13 @@ pub(crate) struct Node {
     /// `host:port` for controllers.
     controller: String,
     /// `host:port` of further listeners, by name.
-    listeners: BTreeMap<&'static str, String>,
-    child: Option<Child>,
+    listeners: BTreeMap<String, String>,
 }
 
 impl Node {
     /// A directory with a `server.properties` on free ports. In values `(dir)` stands for the directory, and
     /// `(sources)` for the workspace. The key `(listeners)` adds listeners: `NAME:PROTOCOL,NAME:PROTOCOL`.
-    pub(crate) fn create(config: Config) -> Outcome<Self> {
+    pub(crate) fn create(config: &[(&str, &str)]) -> Outcome<Self> {
         let (address, controller) = (format!("127.0.0.1:{}", free_port()?), format!("127.0.0.1:{}", free_port()?));
         let mut settings = format!("controller.quorum.bootstrap.servers={controller}\n{USUAL_SETTINGS}");
         let mut listeners = BTreeMap::new();
@@ -68,7 +70,7 @@ impl Node {
             if *key == "(listeners)" {
                 let mut all = format!("PLAINTEXT://{address},CONTROLLER://{controller}");
                 for (name, _) in value.split(',').filter_map(|listener| listener.split_once(':')) {
-                    listeners.insert(name, format!("127.0.0.1:{}", free_port()?));
+                    listeners.insert(name.to_owned(), format!("127.0.0.1:{}", free_port()?));
                     write!(all, ",{name}://{}", listeners[name])?;
                 }
                 writeln!(settings, "listeners={all}\nadvertised.listeners={all}")?;
@@ -95,7 +97,7 @@ impl Node {
             settings.replace("(dir)", &dir.path().to_string_lossy()).replace("(stores)", super::STORES)
         );
         fs::write(dir.path().join("server.properties"), text)?;
-        Ok(Self { dir, scratch, address, controller, listeners: BTreeMap::new(), child: None })
+        Ok(Self { process: None, dir, scratch, address, controller, listeners: BTreeMap::new() })
     }
 
     /// Adds lines to `server.properties`; the last line about a key counts.
@@ -136,6 +138,13 @@ impl Node {
         String::from_utf8_lossy(&fs::read(self.log_path()).unwrap_or_default()).into_owned()
     }
 
+    /// The command of these words, followed by the node's file. It runs in the node's directory, and ends with this program.
+    pub(crate) fn command(&self, words: &[String]) -> Command {
+        let mut command = tied_command(words);
+        command.arg(self.properties()).current_dir(self.path());
+        command
+    }
+
     /// Runs the broker with its output appended to the log, and waits until it answers.
     pub(crate) fn start(&mut self, command: &mut Command) -> Outcome {
         self.launch(command)?;
@@ -144,143 +153,84 @@ impl Node {
 
     /// Runs the broker with its output appended to the log.
     pub(crate) fn launch(&mut self, command: &mut Command) -> Outcome {
-        let log = File::options().create(true).append(true).open(self.log_path())?;
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        self.child = Some(command.spawn().map_err(|error| format!("{command:?}: {error}"))?);
+        let name = format!("the node at {}", self.address);
+        self.process = Some(Process::try_spawn_with_log(&name, command, &self.log_path())?);
         Ok(())
     }
 
     /// Waits until the running broker answers with itself as an alive broker.
     pub(crate) fn until_it_answers(&mut self) -> Outcome {
-        let give_up = Instant::now() + START_TIMEOUT;
-        while !self.answers() {
-            if let Some(status) = self.child.as_mut().and_then(|child| child.try_wait().transpose()) {
-                self.child = None;
-                return Err(format!("ended at its start with {}: {}", status?, tail(&self.log())).into());
-            }
-            if Instant::now() > give_up {
-                return Err(format!("does not answer: {}", tail(&self.log())).into());
-            }
-            std::thread::sleep(Duration::from_millis(20));
+        let process = self.process.as_mut().ok_or(NOT_RUNNING)?;
+        let answer = |_: &Process| answers(&self.address).then_some(());
+        let outcome = process.try_until("it answers", START_TIMEOUT, Duration::from_millis(20), answer);
+        if outcome.is_err() && !process.is_running() {
+            self.process = None;
         }
-        Ok(())
+        Ok(outcome?)
     }
 
+    /// Stops it with SIGTERM, and returns its exit code as a shell shows it. It is killed if it does not stop.
     pub(crate) fn stop(&mut self) -> Outcome<i32> {
-        let mut child = self.child.take().ok_or("not running")?;
-        kill_process(Pid::from_child(&child), Signal::TERM)?;
-        let give_up = Instant::now() + STOP_TIMEOUT;
-        loop {
-            if let Some(status) = child.try_wait()? {
-                return Ok(status.code().or_else(|| status.signal().map(|signal| 128 + signal)).unwrap_or(-1));
-            }
-            if Instant::now() > give_up {
-                child.kill()?;
-                child.wait()?;
-                return Err(format!("did not stop: {}", tail(&self.log())).into());
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        Ok(shell_code(self.process.take().ok_or(NOT_RUNNING)?.try_stop(STOP_TIMEOUT)?))
     }
 
     pub(crate) fn kill(&mut self) -> Outcome {
-        let mut child = self.child.take().ok_or("not running")?;
-        child.kill()?;
-        child.wait()?;
-        Ok(())
+        Ok(self.process.take().ok_or(NOT_RUNNING)?.try_kill()?)
     }
 
     /// Asks it to stop, and does not wait.
     pub(crate) fn terminate(&self) -> Outcome {
-        self.signal(Signal::TERM)
+        Ok(self.process()?.try_signal("TERM")?)
     }
 
     /// Whether its process is gone. [`wait`](Self::wait) still gives the exit code.
     pub(crate) fn has_ended(&mut self) -> bool {
-        self.child.as_mut().is_none_or(|child| !matches!(child.try_wait(), Ok(None)))
+        !self.process.as_mut().is_some_and(Process::is_running)
     }
 
     /// Stops it where it stands; only a kill or [`thaw`](Self::thaw) ends that.
     pub(crate) fn freeze(&self) -> Outcome {
-        self.signal(Signal::STOP)
+        Ok(self.process()?.try_signal("STOP")?)
     }
 
     /// Waits until a frozen broker is in no system call any more.
     pub(crate) fn until_still(&self) -> Outcome {
-        let threads = format!("/proc/{}/task", self.pid()?);
-        let is_still = || -> Outcome<bool> {
-            for thread in fs::read_dir(&threads)? {
-                let stat = fs::read_to_string(thread?.path().join("stat"))?;
-                // The state follows the name, which stands in brackets.
-                if !stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('T')) {
-                    return Ok(false);
-                }
-            }
-            Ok(true)
-        };
-        while !is_still()? {
-            std::thread::sleep(Duration::from_millis(1));
-        }
-        Ok(())
+        Ok(self.process()?.try_until_still(STOP_TIMEOUT)?)
     }
 
     /// Lets a frozen broker go on.
     pub(crate) fn thaw(&self) -> Outcome {
-        self.signal(Signal::CONT)
-    }
-
-    fn signal(&self, signal: Signal) -> Outcome {
-        let child = self.child.as_ref().ok_or("not running")?;
-        Ok(kill_process(Pid::from_child(child), signal)?)
+        Ok(self.process()?.try_signal("CONT")?)
     }
 
     /// The process id of the running broker.
     pub(crate) fn pid(&self) -> Outcome<u32> {
-        Ok(self.child.as_ref().ok_or("not running")?.id())
+        Ok(self.process()?.pid())
     }
 
-    /// Waits until the broker ends by itself: its exit code, as a shell sees it.
+    /// Waits until the broker ends by itself, and returns its exit code as a shell shows it.
     pub(crate) fn wait(&mut self) -> Outcome<i32> {
-        let child = self.child.as_mut().ok_or("not running")?;
-        let give_up = Instant::now() + STOP_TIMEOUT;
-        loop {
-            if let Some(status) = child.try_wait()? {
-                self.child = None;
-                return Ok(status.code().or_else(|| status.signal().map(|signal| 128 + signal)).unwrap_or(-1));
-            }
-            if Instant::now() > give_up {
-                return Err(format!("does not end: {}", tail(&self.log())).into());
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        let status = self.process.as_mut().ok_or(NOT_RUNNING)?.try_until_ended(STOP_TIMEOUT)?;
+        self.process = None;
+        Ok(shell_code(status))
     }
 
-    fn answers(&self) -> bool {
-        let ask = || -> Outcome<usize> {
-            let mut connection = Connection::open(&self.bootstrap())?;
-            connection.set_answer_timeout(Duration::from_secs(5))?;
-            let request = MetadataRequest::default().with_topics(Some(Vec::new()));
-            let answer = connection.call(1, &request)?.response().ok_or("no answer")?;
-            Ok(answer.brokers.len())
-        };
-        ask().is_ok_and(|brokers| brokers > 0)
+    fn process(&self) -> Outcome<&Process> {
+        Ok(self.process.as_ref().ok_or(NOT_RUNNING)?)
     }
 
-    fn log_path(&self) -> PathBuf {
+    pub(crate) fn log_path(&self) -> PathBuf {
         self.dir.path().join("broker.log")
     }
 }
 
-impl Drop for Node {
-    fn drop(&mut self) {
-        if self.child.is_some() {
-            // Nothing can be done about a process that cannot be killed.
-            let _ = self.kill();
-        }
-    }
-}
-
-fn tail(log: &str) -> String {
-    let lines: Vec<&str> = log.lines().collect();
-    lines[lines.len().saturating_sub(30)..].join("\n")
+fn answers(address: &str) -> bool {
+    let ask = || -> Outcome<usize> {
+        let mut connection = Connection::open(address)?;
+        connection.set_answer_timeout(Duration::from_secs(5))?;
+        let request = MetadataRequest::default().with_topics(Some(Vec::new()));
+        let answer = connection.call(1, &request)?.response().ok_or("no answer")?;
+        Ok(answer.brokers.len())
+    };
+    ask().is_ok_and(|brokers| brokers > 0)
 }

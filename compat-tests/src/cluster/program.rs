@@ -55,15 +55,14 @@ impl Program {
 
     /// The command that runs the broker of this node.
     pub(crate) fn broker_of(&self, node: &Node) -> Command {
-        let mut command = in_directory(node, &self.broker());
-        command.arg(node.properties());
-        command
+        node.command(&self.broker())
     }
 
     /// Formats the log dirs of a node, with these options beside the cluster id and the file.
     pub(crate) fn format(&self, node: &Node, options: &[&str]) -> Outcome {
-        let mut command = in_directory(node, &self.storage());
-        command.args(["format", "-t", CLUSTER_ID]).args(options).arg("-c").arg(node.properties());
+        let mut words = self.storage();
+        words.extend([&["format", "-t", CLUSTER_ID], options, &["-c"]].concat().into_iter().map(str::to_owned));
+        let mut command = node.command(&words);
         let output = command.output()?;
         if output.status.success() {
             return Ok(());
@@ -76,10 +75,4 @@ impl Program {
 fn java(class_path: &str, main: &str) -> Vec<String> {
     let words = ["java"].into_iter().chain(JVM).chain(["-cp", class_path, main]);
     words.map(str::to_owned).collect()
-}
-
-fn in_directory(node: &Node, words: &[String]) -> Command {
-    let mut command = Command::new(&words[0]);
-    command.args(&words[1..]).current_dir(node.path());
-    command
 }

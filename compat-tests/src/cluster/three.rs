@@ -125,16 +125,11 @@ impl ThreeMilenas {
 
 impl Cluster for ThreeMilenas {
     fn start(&mut self) -> Outcome {
-        let program = &self.program;
-        thread::scope(|scope| {
-            let start = |node: &mut Node| {
-                let mut command = program.broker_of(node);
-                node.start(command.env("CLUSTER_ID", CLUSTER_ID))
-            };
-            // None answers before two of them run.
-            let starts: Vec<_> = self.nodes.iter_mut().map(|node| scope.spawn(move || start(node))).collect();
-            starts.into_iter().try_for_each(|start| start.join().map_err(|_| "panic at the start")?)
-        })?;
+        // None answers before two of them run.
+        for node in &mut self.nodes {
+            node.launch(self.program.broker_of(node).env("CLUSTER_ID", CLUSTER_ID))?;
+        }
+        self.nodes.iter_mut().try_for_each(Node::until_it_answers)?;
         self.until_complete()?;
         if self.placement == Placement::ByRole { self.create_coordinators() } else { Ok(()) }
     }

@@ -1,6 +1,6 @@
 //! Milena on log directories that a test chooses, for tests that need its process id or watch it die.
 
-use std::{path::PathBuf, process::Command, sync::Mutex};
+use std::{path::PathBuf, sync::Mutex};
 
 use kafka_protocol::messages::{
     DeleteTopicsRequest, DescribeConfigsRequest, DescribeLogDirsRequest, IncrementalAlterConfigsRequest,
@@ -37,15 +37,9 @@ pub(crate) struct Broker {
 impl Broker {
     /// A broker with these log dirs (one of its own, if there are none) and settings.
     pub(crate) fn create(tools: &Tools, log_dirs: &[PathBuf], settings: &[(&str, &str)]) -> Outcome<Self> {
-        let mut config: Vec<(&'static str, &'static str)> = Vec::new();
-        // A cluster's settings are constants; those of a test run live as long as it does.
-        let keep = |text: &str| -> &'static str { String::from(text).leak() };
-        if !log_dirs.is_empty() {
-            let dirs: Vec<String> = log_dirs.iter().map(|dir| dir.display().to_string()).collect();
-            config.push(("log.dirs", keep(&dirs.join(","))));
-        }
-        config.extend(settings.iter().map(|(key, value)| (keep(key), keep(value))));
-        let node = Node::create(config.leak())?;
+        let dirs = log_dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(",");
+        let own = (!log_dirs.is_empty()).then_some(("log.dirs", dirs.as_str()));
+        let node = Node::create(&[own.as_slice(), settings].concat())?;
         let log_dirs = if log_dirs.is_empty() { vec![node.data_dir()] } else { log_dirs.to_vec() };
         Ok(Self { node, tools: tools.clone(), log_dirs, start_under: Vec::new() })
     }
@@ -142,15 +136,7 @@ pub(crate) fn last_log() -> String {
 
 impl Cluster for Broker {
     fn start(&mut self) -> Outcome {
-        let mut command = match self.start_under.split_first() {
-            None => Command::new(&self.tools.milena),
-            Some((program, arguments)) => {
-                let mut command = Command::new(program);
-                command.args(arguments).arg(&self.tools.milena);
-                command
-            }
-        };
-        command.arg(self.node.properties()).current_dir(self.node.path());
+        let mut command = self.node.command(&[self.start_under.clone(), self.program().broker()].concat());
         self.node.start(&mut command)
     }
 

@@ -6,8 +6,10 @@
 
 use std::{
     io::{Read as _, Write as _},
-    process::{Child, Command, Stdio},
+    process::{ChildStdin, Command, Stdio},
 };
+
+use milena_test_nodes::Process;
 
 use crate::{Outcome, cluster::free_port, run_command};
 
@@ -33,7 +35,7 @@ impl Network {
         for node in 1..=nodes {
             let holder = Holder::start()?;
             let port = format!("milena-{node}");
-            ip(&format!("link add {port} type veth peer name milena netns {}", holder.process.id()))?;
+            ip(&format!("link add {port} type veth peer name milena netns {}", holder.process.pid()))?;
             ip(&format!("link set {port} master milena-bridge up"))?;
             holder.ip("link set lo up")?;
             holder.ip(&format!("link set milena address {} up", hardware_address(node)))?;
@@ -72,15 +74,12 @@ impl Network {
         }
     }
 
-    /// The command of these words, run where a node runs. It ends with the thread that starts it.
-    pub(crate) fn command(&self, node: NodeId, words: &[String]) -> Command {
-        let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL", "--"]);
-        if let Self::Cuttable(holders) = self {
-            command.arg("nsenter").arg(format!("--net={}", holders[node - 1].namespace()));
+    /// The words of a command that runs these words in the network of a node.
+    pub(crate) fn inside(&self, node: NodeId, words: &[String]) -> Vec<String> {
+        match self {
+            Self::Cuttable(holders) => [&holders[node - 1].enter(), words].concat(),
+            Self::Loopback(_) => words.to_vec(),
         }
-        command.args(words);
-        command
     }
 
     /// Whether the connections between nodes can be cut.
@@ -125,36 +124,30 @@ fn hardware_address(node: NodeId) -> String {
 
 /// A process that does nothing but keep a network namespace. It ends with this program.
 pub(crate) struct Holder {
-    process: Child,
+    process: Process,
+    _stdin: ChildStdin,
 }
 
 impl Holder {
     fn start() -> Outcome<Self> {
         let mut unshare = Command::new("unshare");
         unshare.args(["--net", "cat"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut process = unshare.spawn().map_err(|error| format!("unshare: {error}"))?;
+        let mut process = Process::try_spawn_uncaptured("unshare", &mut unshare)?;
         // `cat` answers once it is in the namespace. It ends when its standard input closes.
-        let mut answer = [0];
-        process.stdin.as_mut().ok_or("no standard input")?.write_all(b"?")?;
-        process.stdout.as_mut().ok_or("no standard output")?.read_exact(&mut answer)?;
-        Ok(Self { process })
+        let mut stdin = process.take_stdin();
+        stdin.write_all(b"?")?;
+        process.take_stdout().read_exact(&mut [0])?;
+        Ok(Self { process, _stdin: stdin })
     }
 
-    fn namespace(&self) -> String {
-        format!("/proc/{}/ns/net", self.process.id())
+    /// The words that put a command into the namespace.
+    fn enter(&self) -> [String; 2] {
+        ["nsenter".to_owned(), format!("--net=/proc/{}/ns/net", self.process.pid())]
     }
 
     fn ip(&self, arguments: &str) -> Outcome {
-        let mut command = Command::new("nsenter");
-        run_command(command.arg(format!("--net={}", self.namespace())).arg("ip").args(arguments.split(' ')))
-    }
-}
-
-impl Drop for Holder {
-    fn drop(&mut self) {
-        // A process that is gone needs no end.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        let [nsenter, namespace] = self.enter();
+        run_command(Command::new(nsenter).arg(namespace).arg("ip").args(arguments.split(' ')))
     }
 }
 

@@ -189,11 +189,9 @@ impl<'a> Nodes<'a> {
 
     /// Starts a node again on its files, and does not wait for it.
     pub(crate) fn launch(&mut self, id: NodeId) -> Outcome {
-        let mut command =
-            self.network.command(id, &self.kafka_of(id).map_or_else(|| self.words.clone(), Program::broker));
-        let node = self.node_mut(id);
-        command.arg(node.properties()).current_dir(node.path());
-        node.launch(&mut command)
+        let words = self.kafka_of(id).map_or_else(|| self.words.clone(), Program::broker);
+        let mut command = self.node(id).command(&self.network.inside(id, &words));
+        self.node_mut(id).launch(&mut command)
     }
 
     /// Starts nodes, and waits until all brokers serve clients.
@@ -241,7 +239,7 @@ impl<'a> Nodes<'a> {
             let to = kept.join(format!("node-{id}"));
             fs::create_dir_all(&to)?;
             let mut copy = Command::new("cp");
-            copy.args(["--archive", "--sparse=always"]).arg(self.node(id).path().join("broker.log"));
+            copy.args(["--archive", "--sparse=always"]).arg(self.node(id).log_path());
             copy.arg(self.node(id).properties()).args(self.log_dirs(id));
             copy.args((self.is_tiered && id == 1).then(|| self.store())).arg(to);
             if !copy.status()?.success() {

@@ -6,6 +6,8 @@
 //! Every function blocks, and panics if it fails, unless its name begins with `try`. Dropping [`Nodes`] kills the processes, and prints the ends of their
 //! logs if the test has failed.
 //!
+//! [`Process`] also runs the nodes and other programs of the compatibility tests and the benchmark.
+//!
 //! The binary is the one in `MILENA_BIN`, or else the one that Cargo has built for the tests of the package `milena`. A test that needs
 //! more names the tools of `cargo xtask tools`, as in `#[ignore = "needs kcat and root"]`. The gate or a part then runs it.
 
@@ -27,10 +29,13 @@ use std::{
 use tempfile::TempDir;
 
 pub use ports::{free_port, try_free_port};
-pub use process::{Process, signal};
+pub use process::{Process, last_lines, shell_code, signal, tied_command};
 
 /// How long a test waits for an event before it fails.
 pub const PATIENCE: Duration = Duration::from_mins(2);
+
+/// The longest pause between two checks for an event.
+const PAUSE_MAX: Duration = Duration::from_millis(25);
 
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 const STARTED: &str = "Kafka Server started";
@@ -426,7 +431,7 @@ pub fn run(command: &mut Command) -> Ran {
 /// Calls `look` until it returns a value. Panics with `event` after [`PATIENCE`].
 #[track_caller]
 pub fn until<T>(event: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let Ok(value) = try_until(PATIENCE, Duration::from_millis(25), || look().ok_or(())) else {
+    let Ok(value) = try_until(PATIENCE, PAUSE_MAX, || look().ok_or(())) else {
         panic!("waited in vain until {event}");
     };
     value
@@ -438,7 +443,7 @@ pub fn try_until<T, E>(
     pause_max: Duration,
     mut attempt: impl FnMut() -> Result<T, E>,
 ) -> Result<T, E> {
-    let (give_up, mut pause) = (Instant::now() + patience, Duration::from_millis(1));
+    let (give_up, mut pause) = (Instant::now() + patience, Duration::from_millis(1).min(pause_max));
     loop {
         match attempt() {
             Err(_) if Instant::now() < give_up => thread::sleep(pause),

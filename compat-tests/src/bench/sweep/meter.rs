@@ -7,7 +7,6 @@ use std::{
     time::Duration,
 };
 
-use rustix::process::Signal;
 use tokio::{
     sync::Notify,
     task::JoinSet,
@@ -125,9 +124,9 @@ impl Meter {
     pub(super) async fn pause(&self, site: &Site, units_per_second: f64, length: Duration) -> Outcome<f64> {
         let schedule = self.pace(self.units_per_step.get() / units_per_second);
         sleep(length / 8).await;
-        site.signal(Signal::STOP)?;
+        site.signal("STOP")?;
         sleep(length).await;
-        site.signal(Signal::CONT)?;
+        site.signal("CONT")?;
 
         let resumed = Instant::now();
         while resumed.elapsed() < DRAIN_PATIENCE {

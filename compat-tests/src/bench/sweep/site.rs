@@ -12,7 +12,6 @@ use kafka_protocol::messages::{
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
 };
 use milena_metadata::image::ConfigResourceType;
-use rustix::process::{Pid, Signal, kill_process};
 use serde::Serialize;
 use tokio::time::sleep;
 
@@ -134,8 +133,8 @@ impl Site {
     }
 
     /// Signals the first node.
-    pub(super) fn signal(&self, signal: Signal) -> Outcome {
-        Ok(kill_process(Pid::from_raw(self.nodes[0].pid() as i32).ok_or("no process id")?, signal)?)
+    pub(super) fn signal(&self, name: &str) -> Outcome {
+        Ok(self.nodes[0].process().try_signal(name)?)
     }
 
     pub(super) fn memory(&self) -> Outcome<Memory> {
@@ -195,7 +194,7 @@ impl Site {
     pub(super) fn keep_log(&self) -> String {
         let keep = || -> Outcome<String> {
             let file = self.dir.with_extension(format!("{}.log", unix_seconds()?));
-            fs::write(&file, self.nodes[0].log()?)?;
+            fs::write(&file, self.nodes[0].process().log())?;
             Ok(shown(&file))
         };
         keep().unwrap_or_else(|error| error.to_string())

@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeSet, thread};
 
+use milena_test_nodes::tied_command;
+
 use super::{NODES, Nodes, ids, until};
 use crate::{Outcome, cluster::Program, run_command, testbed::network::NodeId};
 
@@ -66,7 +68,7 @@ impl Nodes<'_> {
     /// Lets a stopped broker run the other program from now on.
     pub(crate) fn swap_program(&mut self, id: NodeId) -> Outcome {
         if self.kafka_of(id).is_none() {
-            let mut release = self.network.command(id, &self.words);
+            let mut release = tied_command(self.network.inside(id, &self.words));
             release.args(["storage", "release", "-c"]).arg(self.node(id).properties());
             // It is refused while the controller still counts on a replica that a killed broker had not created yet.
             until("the broker is released", || run_command(&mut release))?;
