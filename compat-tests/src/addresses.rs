@@ -7,6 +7,7 @@ use std::net::{IpAddr, TcpListener, TcpStream};
 use std::process::Command;
 use std::{env, fs};
 
+use milena_test_nodes::tied_command;
 use tempfile::TempDir;
 
 use crate::cluster::{CLUSTER_ID, Program, Release, Tools};
@@ -122,8 +123,8 @@ fn observe(program: &Program, option: &str, hosts: &[&str]) -> Outcome<Observed>
     let voter = [TcpListener::bind(("127.0.0.1", VOTER_PORT))?, TcpListener::bind(("::1", VOTER_PORT))?];
     voter.iter().try_for_each(|socket| socket.set_nonblocking(true))?;
     let dir = formatted(hosts)?;
-    let mut command = Command::new("setpriv");
-    command.args(["--pdeathsig", "KILL", "--"]).args(program.broker()).arg("server.properties").current_dir(&dir);
+    let mut command = tied_command(program.broker());
+    command.arg("server.properties").current_dir(&dir);
     let mut node = Daemon::start(command.env("JAVA_TOOL_OPTIONS", format!("-D{option}")))?;
 
     let ports = (FIRST_PORT..).take(hosts.len());

@@ -2,14 +2,13 @@
 
 use std::{
     io::{BufRead, BufReader, Read, Write},
-    process::{Child, ChildStdin, Command, Stdio},
+    process::{ChildStdin, Command, Stdio},
     sync::{Arc, Mutex, MutexGuard},
     thread::{self, JoinHandle},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use milena_test_nodes::try_until;
-use rustix::process::{Pid, Signal, kill_process};
+use milena_test_nodes::{Process, last_lines, try_until};
 
 use crate::Outcome;
 
@@ -20,7 +19,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 /// A running program. Dropping it kills it.
 pub(crate) struct Daemon {
-    child: Child,
+    process: Process,
     stdin: Option<ChildStdin>,
     stdout: Lines,
     stderr: Lines,
@@ -31,13 +30,10 @@ impl Daemon {
     /// Starts a program; what it prints is kept.
     pub(crate) fn start(command: &mut Command) -> Outcome<Self> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().map_err(|error| format!("{}: {error}", command.get_program().display()))?;
+        let mut process = Process::try_spawn_uncaptured(&command.get_program().display().to_string(), command)?;
         let (stdout, stderr) = (Lines::default(), Lines::default());
-        let readers = vec![
-            stdout.fill_from(child.stdout.take().ok_or("no standard output")?),
-            stderr.fill_from(child.stderr.take().ok_or("no standard error")?),
-        ];
-        Ok(Self { stdin: child.stdin.take(), child, stdout, stderr, readers })
+        let readers = vec![stdout.fill_from(process.take_stdout()), stderr.fill_from(process.take_stderr())];
+        Ok(Self { stdin: Some(process.take_stdin()), process, stdout, stderr, readers })
     }
 
     /// Writes a line to its standard input.
@@ -65,7 +61,7 @@ impl Daemon {
     /// Waits until `found` finds something, as long as the program runs.
     pub(crate) fn until<T>(&mut self, what: &str, mut found: impl FnMut(&Self) -> Outcome<Option<T>>) -> Outcome<T> {
         let mut look = || {
-            let ended = self.child.try_wait()?;
+            let ended = self.process.status();
             match (found(self)?, ended) {
                 (None, Some(status)) => Err(format!("ended with {status} before {what}: {}", self.last_words()).into()),
                 (value, _) => Ok(value),
@@ -77,7 +73,7 @@ impl Daemon {
 
     /// Asks it to stop (TERM) and waits for its end.
     pub(crate) fn stop(mut self) -> Outcome {
-        kill_process(Pid::from_child(&self.child), Signal::TERM)?;
+        self.process.try_signal("TERM")?;
         self.wait()
     }
 
@@ -89,8 +85,7 @@ impl Daemon {
 
     /// `kill -9`. Answers everything that it had printed.
     pub(crate) fn kill(mut self) -> Outcome<Vec<String>> {
-        self.child.kill()?;
-        self.child.wait()?;
+        self.process.try_kill()?;
         for reader in self.readers.drain(..) {
             reader.join().map_err(|_| "a reader panicked")?;
         }
@@ -98,34 +93,18 @@ impl Daemon {
     }
 
     fn wait(&mut self) -> Outcome {
-        let give_up = Instant::now() + PATIENCE;
-        while self.child.try_wait()?.is_none() {
-            if Instant::now() > give_up {
-                return Err(format!("does not end: {}\n{}", self.last_words(), self.java_threads()).into());
-            }
-            thread::sleep(LOOK_AGAIN);
-        }
-        Ok(())
+        let ended = self.process.try_until_ended(PATIENCE);
+        ended.map(drop).map_err(|error| format!("{error}: {}\n{}", self.last_words(), self.java_threads()).into())
     }
 
     /// The stacks of its threads, if it is a JVM.
     fn java_threads(&self) -> String {
-        let jstack = Command::new("timeout").args(["30", "jstack", &self.child.id().to_string()]).output();
+        let jstack = Command::new("timeout").args(["30", "jstack", &self.process.pid().to_string()]).output();
         jstack.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
     }
 
     fn last_words(&self) -> String {
-        let mut lines = self.lines();
-        lines.extend(self.stderr.get().iter().cloned());
-        lines[lines.len().saturating_sub(20)..].join("\n")
-    }
-}
-
-impl Drop for Daemon {
-    fn drop(&mut self) {
-        // A program that is gone needs no end.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        last_lines(self.stdout.get().iter().chain(&*self.stderr.get()).map(String::as_str), 20)
     }
 }
 

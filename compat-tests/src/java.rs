@@ -4,10 +4,11 @@
 use std::{
     io::{BufRead, BufReader, Write},
     path::{Path, PathBuf},
-    process::{Child, ChildStdin, ChildStdout, Command, Stdio},
+    process::{ChildStdin, ChildStdout, Command, Stdio},
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use milena_test_nodes::{Process, tied_command};
 use tempfile::TempDir;
 
 use crate::{
@@ -42,10 +43,10 @@ pub(crate) fn start_beside(tools: &Tools, program: &str, arguments: &[String]) -
     Ok((Daemon::start(java.args(["-Dlog4j2.level=OFF", program]).args(arguments))?, classes))
 }
 
-/// A small JVM that ends with the thread that starts it. The caller adds the class.
+/// A small JVM that ends with this program. The caller adds the class.
 pub(crate) fn beside(class_path: &str) -> Command {
-    let mut java = Command::new("setpriv");
-    java.args(["--pdeathsig", "KILL", "--", "java"]).args(SHORT_LIVED_JVM).args(["-cp", class_path]);
+    let mut java = tied_command(["java"]);
+    java.args(SHORT_LIVED_JVM).args(["-cp", class_path]);
     java
 }
 
@@ -59,7 +60,7 @@ pub(crate) struct Printed {
 
 /// A JVM in which `main` methods run one after the other: of Kafka's tools, and of programs of `compat-tests/java`.
 pub(crate) struct SharedJvm {
-    child: Child,
+    _process: Process,
     stdin: ChildStdin,
     stdout: BufReader<ChildStdout>,
     _classes: TempDir,
@@ -75,10 +76,10 @@ impl SharedJvm {
         java.args(SHORT_LIVED_JVM).arg("-Dlog4j2.level=OFF");
         java.args(["-cp", &format!("{}:{jars}", classes.path().display()), "SharedJvm"]);
         java.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("java"));
-        let mut child = java.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
-        let stdin = child.stdin.take().ok_or("no standard input")?;
-        let stdout = BufReader::new(child.stdout.take().ok_or("no standard output")?);
-        Ok(Self { child, stdin, stdout, _classes: classes })
+        java.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
+        let mut process = Process::try_spawn_uncaptured("the shared JVM", &mut java)?;
+        let (stdin, stdout) = (process.take_stdin(), BufReader::new(process.take_stdout()));
+        Ok(Self { _process: process, stdin, stdout, _classes: classes })
     }
 
     /// Runs a tool of Kafka with these arguments and this standard input.
@@ -117,14 +118,6 @@ fn without_callers(text: &str) -> String {
     let callers = ["\tat java.base/", "\tat jdk.internal.", "\tat SharedJvm.", "\t... "];
     let kept = text.split_inclusive('\n').filter(|line| !callers.iter().any(|caller| line.starts_with(caller)));
     kept.collect()
-}
-
-impl Drop for SharedJvm {
-    fn drop(&mut self) {
-        // A JVM that is gone needs no end.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 #[cfg(test)]

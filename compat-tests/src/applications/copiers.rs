@@ -2,6 +2,7 @@
 
 use std::{process::Command, time::Duration};
 
+use milena_test_nodes::tied_command;
 use rdkafka::{
     ClientConfig,
     producer::{BaseProducer, BaseRecord},
@@ -40,8 +41,7 @@ pub(super) fn spring(site: &mut Site<'_>) -> Outcome<String> {
 }
 
 pub(super) fn collector(site: &mut Site<'_>) -> Outcome<String> {
-    let mut collector = Command::new("setpriv");
-    collector.args(["--pdeathsig", "KILL", "--"]).arg(site.tools.dir.join("collector/collector"));
+    let mut collector = tied_command([site.tools.dir.join("collector/collector")]);
     collector.arg(format!("--config=file:{SOURCES}/compat-tests/applications/collector/collector.yaml"));
     collector.env("BROKERS", format!("[{}]", site.nodes.bootstrap()));
     copy(site, &mut collector)?.at_least_once()

@@ -46,7 +46,7 @@ impl Postgres {
         run_command(self.command("psql").args(["--no-psqlrc", "--command", statement, &address]))
     }
 
-    /// A program of PostgreSQL that ends with this thread, and sees none of the user's `PG…` variables.
+    /// A program of PostgreSQL that ends with this program, and sees none of the user's `PG…` variables.
     fn command(&self, program: &str) -> Command {
         let mut command = Command::new("setpriv");
         command.env_clear().envs(env::var_os("PATH").map(|path| ("PATH", path))).current_dir(self.dir.path());

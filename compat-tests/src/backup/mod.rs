@@ -78,7 +78,7 @@ const CASES: &[(&str, Case)] = &[
 
 /// True if all chosen cases pass.
 pub(crate) fn run(tools: &Tools, only: Option<&str>) -> bool {
-    // SeaweedFS starts slowly, so the cases share one. A server ends with the thread that has started it.
+    // SeaweedFS starts slowly, so the cases share one.
     let seaweedfs = start_store(tools, S3);
     side_by_side::run_with(2, "backup", CASES, only, |name, (side, source, target, kind, test)| {
         needs_program(&kind.program(tools))?;

@@ -56,7 +56,7 @@ impl Proxied {
     pub(super) fn next(&mut self) -> Outcome<Option<Request>> {
         until_within(Duration::from_mins(5), "a request to the store", || match self.held.try_recv() {
             Ok(request) => Ok(Some(request)),
-            Err(_) if self.running.has_ended()? => Ok(None),
+            Err(_) if self.running.has_ended() => Ok(None),
             Err(error) => Err(error.into()),
         })
     }

@@ -2,38 +2,33 @@
 
 use std::{
     io::{BufRead as _, BufReader, Lines, Write as _},
-    process::{Child, ChildStdout, Command, Stdio},
+    process::{ChildStdin, ChildStdout, Command, Stdio},
 };
+
+use milena_test_nodes::Process;
 
 use crate::Outcome;
 
 /// The running program. It is killed when this is dropped.
 pub(super) struct Dialogue {
-    child: Child,
+    process: Process,
+    steps: ChildStdin,
     answers: Lines<BufReader<ChildStdout>>,
 }
 
 impl Dialogue {
     pub(super) fn start(command: &mut Command) -> Outcome<Self> {
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let answers = BufReader::new(child.stdout.take().ok_or("no pipe from the client")?).lines();
-        Ok(Self { child, answers })
+        let mut process =
+            Process::try_spawn_uncaptured("the client", command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
+        Ok(Self { steps: process.take_stdin(), answers: BufReader::new(process.take_stdout()).lines(), process })
     }
 
     pub(super) fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.pid()
     }
 
     pub(super) fn ask(&mut self, step: &str) -> Outcome<String> {
-        writeln!(self.child.stdin.as_ref().ok_or("no pipe to the client")?, "{step}")?;
+        writeln!(self.steps, "{step}")?;
         Ok(self.answers.next().ok_or("the client failed")??)
-    }
-}
-
-impl Drop for Dialogue {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

@@ -2,22 +2,22 @@
 //! that moment ends with ENOSYS, so that a test detaches when none is.
 
 use std::{
-    fs::{self, File},
+    fs,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
-    thread,
-    time::{Duration, Instant},
+    process::{Command, Stdio},
+    time::Duration,
 };
 
-use rustix::process::{Pid, Signal, kill_process};
+use milena_test_nodes::{Process, try_until};
 
 use crate::Outcome;
 
 const PATIENCE: Duration = Duration::from_mins(1);
+const LOOK_AGAIN: Duration = Duration::from_millis(2);
 
 /// System calls that fail until this is dropped.
 pub(crate) struct Injection {
-    child: Child,
+    process: Process,
     trace: PathBuf,
 }
 
@@ -30,24 +30,13 @@ impl Injection {
     /// Several of them at once.
     pub(crate) fn attach_all(pid: u32, what: &[&str], paths: &[PathBuf], scratch: &Path) -> Outcome<Self> {
         let trace = scratch.join("strace.trace");
-        let said = scratch.join("strace.said");
         let mut command = Command::new("strace");
         command.args(["-f", "-p", &pid.to_string(), "-o"]).arg(&trace);
         command.args(arguments(what, paths));
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&said)?);
-        let child = command.spawn().map_err(|error| format!("strace: {error}"))?;
-        let mut injection = Self { child, trace };
-        let give_up = Instant::now() + PATIENCE;
-        loop {
-            let text = fs::read_to_string(&said)?;
-            if text.contains("attached") {
-                return Ok(injection);
-            }
-            if injection.child.try_wait()?.is_some() || Instant::now() > give_up {
-                return Err(format!("strace does not attach: {text}").into());
-            }
-            thread::sleep(Duration::from_millis(2));
-        }
+        let mut injection = Self { process: Process::try_spawn("strace", command.stdin(Stdio::null()))?, trace };
+        let is_attached = |strace: &Process| strace.stderr().contains("attached").then_some(());
+        injection.process.try_until("it attaches", PATIENCE, LOOK_AGAIN, is_attached)?;
+        Ok(injection)
     }
 
     /// How many calls have failed so far.
@@ -57,28 +46,17 @@ impl Injection {
 
     /// Waits until this many calls have failed.
     pub(crate) fn until_failed(&self, count: usize) -> Outcome {
-        let give_up = Instant::now() + PATIENCE;
-        while self.count() < count {
-            if Instant::now() > give_up {
-                return Err("no system call was made to fail".into());
-            }
-            thread::sleep(Duration::from_millis(2));
-        }
-        Ok(())
+        let has_failed = || if self.count() < count { Err("no system call was made to fail") } else { Ok(()) };
+        Ok(try_until(PATIENCE, LOOK_AGAIN, has_failed)?)
     }
 }
 
 impl Drop for Injection {
     fn drop(&mut self) {
         // A process that is gone by itself needs no signal.
-        let _ = kill_process(Pid::from_child(&self.child), Signal::INT);
-        // strace waits for ever if it is to let go of a process that is dying. Then its own end sets the process free.
-        let give_up = Instant::now() + PATIENCE;
-        while matches!(self.child.try_wait(), Ok(None)) && Instant::now() < give_up {
-            thread::sleep(Duration::from_millis(2));
-        }
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        let _ = self.process.try_signal("INT");
+        // strace waits for ever if it is to let go of a process that is dying. It is then killed, which frees the process.
+        let _ = self.process.try_until_ended(PATIENCE);
     }
 }
 
@@ -104,9 +82,6 @@ fn arguments(what: &[&str], paths: &[PathBuf]) -> Vec<String> {
 /// Whether this machine lets one process trace another.
 pub(crate) fn probe() -> Outcome {
     let scratch = tempfile::tempdir()?;
-    let mut sleeper = Command::new("sleep").arg("60").spawn()?;
-    let attached = Injection::attach(sleeper.id(), "pwrite64:error=EIO", &[], scratch.path()).map(|_| ());
-    sleeper.kill()?;
-    sleeper.wait()?;
-    attached
+    let sleeper = Process::try_spawn("sleep", Command::new("sleep").arg("60"))?;
+    Injection::attach(sleeper.pid(), "pwrite64:error=EIO", &[], scratch.path()).map(drop)
 }

@@ -1,14 +1,13 @@
 //! Programs that must end with a certain exit code, and must print no secret.
 
 use std::{
-    fs,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     time::Duration,
 };
 
-use tempfile::NamedTempFile;
+use milena_test_nodes::Process;
 
-use crate::{Outcome, cluster::Tools, moving::site::Site, testbed::nodes::until_within, zookeeper::setup::require};
+use crate::{Outcome, cluster::Tools, moving::site::Site, zookeeper::setup::require};
 
 /// The password of every user.
 pub(crate) const PASSWORD: &str = "pencil-4711";
@@ -18,19 +17,11 @@ const PATIENCE: Duration = Duration::from_mins(5);
 const SHOWN_MAX: usize = 30;
 
 /// A running program. Dropping it kills it.
-pub(crate) struct Running {
-    command: String,
-    child: Child,
-    stdout: NamedTempFile,
-    stderr: NamedTempFile,
-}
+pub(crate) struct Running(Process);
 
 impl Running {
     pub(crate) fn start(command: &mut Command) -> Outcome<Self> {
-        let (stdout, stderr) = (NamedTempFile::new()?, NamedTempFile::new()?);
-        command.stdin(Stdio::null()).stdout(stdout.reopen()?).stderr(stderr.reopen()?);
-        let child = command.spawn().map_err(|error| format!("{command:?}: {error}"))?;
-        Ok(Self { command: format!("{command:?}"), child, stdout, stderr })
+        Ok(Self(Process::try_spawn(&format!("{command:?}"), command.stdin(Stdio::null()))?))
     }
 
     /// Starts `milena` with these words, for the cluster at this address.
@@ -45,56 +36,46 @@ impl Running {
 
     /// Waits for the exit code 1. The program must print these words.
     pub(crate) fn refuses(self, words: &str) -> Outcome {
-        let command = self.command.clone();
+        let command = self.0.name().to_owned();
         let (stdout, stderr) = self.ends_with(1)?;
         let said = stdout + &stderr;
         require(said.contains(words), &format!("{command} prints \"{words}\", not:\n{}", last_lines(said.lines())))
     }
 
-    pub(crate) fn has_ended(&mut self) -> Outcome<bool> {
-        Ok(self.child.try_wait()?.is_some())
+    pub(crate) fn has_ended(&mut self) -> bool {
+        !self.0.is_running()
     }
 
     /// Fails with its output if it has ended.
     pub(crate) fn require_running(&mut self) -> Outcome {
-        let said = fs::read_to_string(&self.stdout)? + &fs::read_to_string(&self.stderr)?;
-        require(!self.has_ended()?, &format!("{} still runs:\n{}", self.command, last_lines(said.lines())))
+        require(!self.has_ended(), &format!("{} still runs:\n{}", self.0.name(), last_lines(self.0.log().lines())))
     }
 
     /// Waits for the exit code 0 or 1, and returns whether it is 0.
     pub(crate) fn has_succeeded(mut self) -> Outcome<bool> {
-        let status = until_within(PATIENCE, "its end", || Ok(self.child.try_wait()?.ok_or("it still runs")?))?;
+        let status = self.0.try_until_ended(PATIENCE)?;
         self.ends_with(i32::from(!status.success())).map(|_| status.success())
     }
 
     /// Waits for any exit code, and returns the standard output.
     pub(super) fn output(mut self) -> Outcome<String> {
-        until_within(PATIENCE, "its end", || Ok(self.child.try_wait()?.ok_or("it still runs")?))?;
-        Ok(fs::read_to_string(&self.stdout)?)
+        self.0.try_until_ended(PATIENCE)?;
+        Ok(self.0.stdout())
     }
 
     /// Waits for this exit code, and returns the standard output and the standard error.
     pub(crate) fn ends_with(mut self, code: i32) -> Outcome<(String, String)> {
-        let ended = until_within(PATIENCE, "its end", || Ok(self.child.try_wait()?.ok_or("it still runs")?));
-        let (stdout, stderr) = (fs::read_to_string(&self.stdout)?, fs::read_to_string(&self.stderr)?);
-        require_no_secret(&self.command, &stdout)?;
-        require_no_secret(&self.command, &stderr)?;
+        let ended = self.0.try_until_ended(PATIENCE);
+        let (command, stdout, stderr) = (self.0.name(), self.0.stdout(), self.0.stderr());
+        require_no_secret(command, &stdout)?;
+        require_no_secret(command, &stderr)?;
 
-        let actual = match ended {
-            Ok(status) if status.code() == Some(code) => return Ok((stdout, stderr)),
-            Ok(status) => status.to_string(),
-            Err(error) => error.to_string(),
-        };
+        let status = ended?;
+        if status.code() == Some(code) {
+            return Ok((stdout, stderr));
+        }
         let said = last_lines(stdout.lines().chain(stderr.lines()));
-        Err(format!("{} must exit with {code}: {actual}\n{said}", self.command).into())
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        Err(format!("{command} must exit with {code}: {status}\n{said}").into())
     }
 }
 
@@ -117,6 +98,5 @@ pub(super) fn require_no_secret(origin: &str, text: &str) -> Outcome {
 }
 
 pub(crate) fn last_lines<'a>(lines: impl Iterator<Item = &'a str>) -> String {
-    let lines: Vec<_> = lines.collect();
-    lines[lines.len().saturating_sub(SHOWN_MAX)..].join("\n")
+    milena_test_nodes::last_lines(lines, SHOWN_MAX)
 }

@@ -10,6 +10,7 @@ use std::{
 };
 
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
+use milena_test_nodes::last_lines;
 use uuid::Uuid;
 
 use super::files::{self, Files};
@@ -354,8 +355,7 @@ impl Site {
     /// The node's process must end with this code, and print these words.
     pub(super) fn require_end(&mut self, id: usize, code: i32, words: &str) -> Outcome {
         let (actual, said) = (self.wait(id)?, self.said(id));
-        let lines: Vec<_> = said.lines().collect();
-        let tail = lines[lines.len().saturating_sub(15)..].join("\n");
+        let tail = last_lines(said.lines(), 15);
         let what = format!("node {id} ends with {code} and \"{words}\", not with {actual} and:\n{tail}");
         require(actual == code && said.contains(words), &what)
     }

@@ -2,6 +2,7 @@
 
 use std::{process::Command, time::Duration};
 
+use milena_test_nodes::tied_command;
 use serde_json::{Value, json};
 
 use crate::{
@@ -24,8 +25,7 @@ impl Keycloak {
     /// Each account is a client with these groups. Its secret is [`PASSWORD`].
     pub(super) fn start(tools: &Tools, accounts: &[(&str, &[&str])]) -> Outcome<Self> {
         let port = free_port()?;
-        let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL", "--"]).arg(tools.dir.join("keycloak/bin/kc.sh"));
+        let mut command = tied_command([tools.dir.join("keycloak/bin/kc.sh")]);
         command.args(["start", "--optimized", "--cache=local", "--http-enabled=true", "--hostname-strict=false"]);
         command.args(["--http-host=127.0.0.1", &format!("--http-port={port}"), "--bootstrap-admin-client-id=admin"]);
         command

@@ -3,15 +3,14 @@
 //! Every broker gets the store's address and fixed credentials, so none asks a cloud or a metadata service.
 
 use std::{
-    env,
-    fs::{self, File},
+    env, fs,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::Command,
     time::Duration,
 };
 
 use clap::ValueEnum;
-use rustix::process::{Pid, Signal, kill_process};
+use milena_test_nodes::{Process, tied_command};
 use tempfile::{NamedTempFile, TempDir};
 
 use super::gcs_uploads::{AS_SIGNED, relay_to};
@@ -54,8 +53,8 @@ impl Kind {
 
     /// The command that serves at `port`, and writes the files that it needs into `dir`.
     fn command(self, tools: &Tools, port: u16, dir: &Path) -> Outcome<Command> {
-        let (mut server, program) = (Command::new("setpriv"), self.program(tools).canonicalize()?);
-        server.args(["--pdeathsig", "KILL", "--"]).env_clear().envs(env::var_os("PATH").map(|path| ("PATH", path)));
+        let (mut server, program) = (tied_command(None::<&str>), self.program(tools).canonicalize()?);
+        server.env_clear().envs(env::var_os("PATH").map(|path| ("PATH", path)));
         match self {
             Self::S3 => {
                 let credentials = [serde_json::json!({"accessKey": KEY, "secretKey": SECRET})];
@@ -102,7 +101,7 @@ impl Kind {
 /// Dropping it kills the server and deletes its objects.
 pub(crate) struct Store {
     kind: Kind,
-    process: Child,
+    process: Process,
     address: String,
     /// The address for the brokers.
     pub(crate) endpoint: String,
@@ -116,8 +115,8 @@ impl Store {
         let address = format!("127.0.0.1:{port}");
         let endpoint = if kind == Kind::Gcs { relay_to(address.clone())? } else { address.clone() };
 
-        let (mut server, log) = (kind.command(tools, port, dir.path())?, File::create(dir.path().join("server.log"))?);
-        let process = server.current_dir(&dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
+        let (mut server, log) = (kind.command(tools, port, dir.path())?, dir.path().join("server.log"));
+        let process = Process::try_spawn_with_log("the object store", server.current_dir(&dir), &log)?;
         let store = Self { kind, process, address, endpoint, dir };
         until_within(START_PATIENCE, "the bucket is created", || match kind {
             Kind::S3 => store.ask("", &["--request", "PUT"]),
@@ -168,11 +167,11 @@ impl Store {
 
     /// The server accepts connections and answers nothing until it is [thawed](Self::thaw).
     pub(super) fn freeze(&self) -> Outcome {
-        Ok(kill_process(Pid::from_child(&self.process), Signal::STOP)?)
+        Ok(self.process.try_signal("STOP")?)
     }
 
     pub(super) fn thaw(&self) -> Outcome {
-        Ok(kill_process(Pid::from_child(&self.process), Signal::CONT)?)
+        Ok(self.process.try_signal("CONT")?)
     }
 
     /// The names of all objects that contain this text.
@@ -224,14 +223,6 @@ impl Store {
             request.args(["--header", "x-ms-blob-type:BlockBlob"]);
         }
         body(request.args(options).current_dir(&self.dir))
-    }
-}
-
-impl Drop for Store {
-    fn drop(&mut self) {
-        // A server that is gone needs no end.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
