@@ -73,14 +73,7 @@ fn cluster(options: &Options, tools: &Tools, earlier: Option<&Program>) -> Outco
             moves.nodes.until_whole(&large::TOPICS)?;
         }
         moves.run(options.rounds)?;
-        ids().try_for_each(|id| {
-            let (mut errors, log) = (LoggedErrors::default(), nodes.node(id).log());
-            // That release logs the ERROR lines of openraft at each stop. Later ones lower them.
-            if log.contains("Milena version: 0.1.0") {
-                errors.declare(&["(openraft."]);
-            }
-            errors.check(&log)
-        })
+        ids().try_for_each(|id| LoggedErrors::default().check(&nodes.node(id).log()))
     })();
     keep_if_failed(outcome, &mut nodes, "reassignments")
 }
@@ -120,7 +113,7 @@ impl Moves<'_, '_> {
         changes::elect_preferred(self.nodes)?;
         until("the old log is gone", || if self.copied(new) == [0, 0] { Ok(()) } else { Err("it is there".into()) })?;
 
-        // A node of an earlier release copies nothing: it could lose records.
+        // With an earlier release, only the last node copies, so the other two keep their replicas.
         let replicas = if self.earlier.is_some() { vec![follower, new, leader] } else { vec![follower, new] };
         changes::assign(self.nodes, &large::TOPICS, &replicas)?;
         self.large.append(self.nodes)?;
