@@ -9,10 +9,8 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use milena_test_nodes::until;
+use milena_test_nodes::{PATIENCE, Process, until};
 use serde_json::{Value, json};
-
-use super::setup::Running;
 
 /// Starts Chromium, which reads descriptor 3 and writes descriptor 4. It resolves no names, so it reaches only
 /// 127.0.0.1.
@@ -23,7 +21,7 @@ const START: &str = "exec chromium --headless --no-sandbox --disable-gpu --disab
     3<&0 4>&1 </dev/null >/dev/null 2>&1";
 
 pub(crate) struct Browser {
-    process: Running,
+    process: Process,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
     session: Option<Value>,
@@ -36,8 +34,8 @@ impl Browser {
     pub(crate) fn start(dir: &Path) -> Self {
         let mut command = Command::new("sh");
         command.args(["-c", START]).arg(dir.join("chromium")).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut process = Running(command.spawn().unwrap());
-        let (input, output) = (process.0.stdin.take().unwrap(), BufReader::new(process.0.stdout.take().unwrap()));
+        let mut process = Process::try_spawn_uncaptured("chromium", &mut command).unwrap();
+        let (input, output) = (process.take_stdin(), BufReader::new(process.take_stdout()));
         let mut browser = Self { process, input, output, session: None, calls: 0, complaints: Vec::new() };
 
         let target = browser.call("Target.createTarget", json!({"url": "about:blank"}));
@@ -178,7 +176,7 @@ impl Drop for Browser {
         // Chromium removes its temporary files only if it exits normally.
         _ = self.input.write_all(b"{\"id\":0,\"method\":\"Browser.close\"}\0");
         _ = std::io::copy(&mut self.output, &mut std::io::sink());
-        _ = self.process.0.wait();
+        _ = self.process.try_until_ended(PATIENCE);
     }
 }
 

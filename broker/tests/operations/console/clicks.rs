@@ -1,14 +1,12 @@
 //! Clicks through every action in Chromium, and checks each effect with another Kafka client.
 
-use std::process::Stdio;
-
 use milena_console::start;
-use milena_test_nodes::{Nodes, Voters, until};
+use milena_test_nodes::{Nodes, Process, Voters, until};
 
 use super::{
     browser::Browser,
     http::Http,
-    setup::{PASSWORD, Running, Secured, consume, kcat, keys, open_console, produce, until_output},
+    setup::{PASSWORD, Secured, consume, kcat, keys, open_console, produce, until_output},
 };
 
 /// HTML that pages must escape. It has no spaces, so that it is one word in a command.
@@ -174,7 +172,7 @@ fn markup_stays_text(nodes: &Nodes, browser: &mut Browser) {
     };
     produce(nodes, &format!("-t orders -p 0 -H {MARKUP}={MARKUP}"), format!("{MARKUP}:{MARKUP}\u{202e}").as_bytes());
     let mut member = kcat(nodes, &format!("-X client.id={MARKUP} -X session.timeout.ms=6000 -G {MARKUP} orders"));
-    let _member = Running(member.stdout(Stdio::null()).spawn().unwrap());
+    let _member = Process::spawn("the member", &mut member);
 
     browser.follow("aside a", "Topics");
     browser.follow("td a", "orders");

@@ -1,20 +1,15 @@
 //! Watches and steers the connectors of a real worker of Kafka Connect.
 
-use std::{
-    fs,
-    net::TcpStream,
-    path::Path,
-    process::{Command, Stdio},
-};
+use std::{fs, net::TcpStream, path::Path, process::Command};
 
-use milena_test_nodes::{Nodes, free_port, tools, until};
+use milena_test_nodes::{Nodes, Process, free_port, tools, until};
 use serde_json::json;
 
 use super::{
     browser::Browser,
     clicks::{act, log_in},
     http::Http,
-    setup::{PASSWORD, Running, Secured, produce},
+    setup::{PASSWORD, Secured, produce},
 };
 
 /// The name of the missing folder to which the sink `broken` writes. Its task's exception quotes it.
@@ -24,7 +19,7 @@ const SINK: &str = "to file?<b>";
 const CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
 
 /// Starts Connect's `class` with the worker's usual keys and `more`, and with a file for each of `connectors`.
-fn start_java(nodes: &Nodes, port: u16, class: &str, more: &str, connectors: &[String]) -> Running {
+fn start_java(nodes: &Nodes, port: u16, class: &str, more: &str, connectors: &[String]) -> Process {
     let (dir, tools) = (nodes.dir(), tools().display().to_string());
     let jars = format!("{tools}/kafka-apps-4.4.0/libs/*:{tools}/kafka-4.4.0/libs/*");
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../compat-tests/java/AppInfoParser.java");
@@ -38,15 +33,15 @@ fn start_java(nodes: &Nodes, port: u16, class: &str, more: &str, connectors: &[S
     );
     let mut java = Command::new("java");
     java.args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", &format!("{jars}:.")]).current_dir(dir);
-    java.arg(format!("org.apache.kafka.connect.cli.{class}")).stdout(Stdio::null());
+    java.arg(format!("org.apache.kafka.connect.cli.{class}"));
     for (number, text) in [&worker].into_iter().chain(connectors).enumerate() {
         fs::write(dir.join(format!("connect-{number}.properties")), text).unwrap();
         java.arg(format!("connect-{number}.properties"));
     }
-    Running(java.spawn().unwrap())
+    Process::spawn("Connect", &mut java)
 }
 
-fn start_worker(nodes: &Nodes, port: u16) -> Running {
+fn start_worker(nodes: &Nodes, port: u16) -> Process {
     let sink = "connector.class=FileStreamSink\ntopics=orders";
     let connectors = [
         format!("name={SINK}\n{sink}\nfile=copied\ndb.password={PASSWORD}"),

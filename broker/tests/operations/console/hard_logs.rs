@@ -2,14 +2,14 @@
 
 use std::{fs, io::Write as _, thread};
 
-use milena_test_nodes::{Nodes, until};
+use milena_test_nodes::{Nodes, Process, until};
 use serde_json::Value;
 
 use super::{
     browser::Browser,
     clicks::{act, begin, finish},
     http::Http,
-    setup::{Running, consume, kcat, keys, open_console, produce, until_output},
+    setup::{consume, kcat, keys, open_console, produce, until_output},
 };
 
 const OFFSETS: &str = "[...document.querySelectorAll('.record summary')].map(it => it.children[2].textContent).join()";
@@ -127,8 +127,9 @@ fn the_list_and_the_export_tell_aborted_records_from_committed_ones() {
     };
 
     // kcat sends once its input has filled a buffer. The next producer with this id aborts the transaction.
-    let mut open = Running(kcat(&nodes, "-P -t t -X transactional.id=one").spawn().unwrap());
-    open.0.stdin.as_mut().unwrap().write_all(format!("{}\n", "x".repeat(1000)).repeat(100).as_bytes()).unwrap();
+    let mut open = Process::spawn("kcat", &mut kcat(&nodes, "-P -t t -X transactional.id=one"));
+    let mut input = open.take_stdin();
+    input.write_all(format!("{}\n", "x".repeat(1000)).repeat(100).as_bytes()).unwrap();
     until("the transaction is open", || (outcomes() == ["undecided"]).then_some(()));
     drop(open);
     produce(&nodes, "-t t -X transactional.id=one", b"k:kept");

@@ -1,14 +1,14 @@
 //! What the pages say while brokers are dead or frozen, or a group is stuck.
 
-use std::{process::Stdio, thread, time::Duration};
+use std::{thread, time::Duration};
 
 use milena_console::start;
-use milena_test_nodes::{Nodes, until};
+use milena_test_nodes::{Nodes, Process, until};
 
 use super::{
     browser::Browser,
     http::Http,
-    setup::{PASSWORD, Running, Secured, fill, kcat, keys, open_console, produce},
+    setup::{PASSWORD, Secured, fill, kcat, keys, open_console, produce},
 };
 
 /// Waits until a page with all its values has the text, and returns the page.
@@ -105,7 +105,7 @@ fn a_stuck_group_is_marked_and_the_list_has_the_age_of_its_lag() {
     produce(&nodes, "-t orders", b"a:second\nb:third\n");
     nodes.run("consumer-groups --reset-offsets --group readers --topic orders --to-offset 1 --execute");
     let mut member = kcat(&nodes, "-X enable.auto.offset.store=false -G readers orders");
-    let _member = Running(member.stdout(Stdio::null()).spawn().unwrap());
+    let _member = Process::spawn("the member", &mut member);
 
     // The doctor calls no group stuck sooner.
     thread::sleep(Duration::from_secs(30));

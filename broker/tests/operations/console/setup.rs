@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     io::Write,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
 };
 
 use milena_client::{Settings, addresses};
@@ -206,14 +206,4 @@ pub(crate) fn consume(nodes: &Nodes, topic: &str) -> String {
 pub(crate) fn until_output(nodes: &Nodes, command: &str, text: &str, is_present: bool) {
     let look = || (nodes.run(command).contains(text) == is_present).then_some(());
     until(&format!("{command} shows {text}: {is_present}"), look);
-}
-
-/// A process that ends with the test.
-pub(crate) struct Running(pub(crate) Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        _ = self.0.kill();
-        _ = self.0.wait();
-    }
 }

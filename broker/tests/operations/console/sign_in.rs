@@ -7,7 +7,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use milena_test_nodes::{free_port, tools, until};
+use milena_test_nodes::{Process, free_port, tools, until};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -15,7 +15,7 @@ use super::{
     browser::Browser,
     clicks::act,
     http::{Answer, Http},
-    setup::{PASSWORD, Running, Secured},
+    setup::{PASSWORD, Secured},
 };
 
 const BUTTON: &str = "Sign in with";
@@ -26,7 +26,7 @@ struct Company {
     secured: Secured,
     console_port: u16,
     provider_port: u16,
-    provider: Option<Running>,
+    provider: Option<Process>,
     dir: TempDir,
 }
 
@@ -40,7 +40,7 @@ impl Company {
         let mut node = Command::new("node");
         node.arg("provider.mjs").arg(provider_port.to_string()).arg(format!("http://127.0.0.1:{console_port}/"));
         node.arg(token_seconds.to_string()).current_dir(&dir).stdout(File::create(dir.path().join("said")).unwrap());
-        let provider = Some(Running(node.stderr(Stdio::null()).spawn().unwrap()));
+        let provider = Some(Process::try_spawn_uncaptured("the provider", node.stderr(Stdio::null())).unwrap());
         until("the provider listens", || (said(&dir, "listening") > 0).then_some(()));
 
         let (issuer, package) =

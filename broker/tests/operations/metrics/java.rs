@@ -1,22 +1,23 @@
 //! Deployments that name the JMX exporter or Strimzi's reporter keep their port.
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 
-use milena_test_nodes::{Nodes, Voters, free_port, milena, until};
+use milena_test_nodes::{Nodes, Process, Voters, free_port, milena};
 
-use super::{Running, get, produce, scrape};
+use super::{get, produce, scrape};
 
 /// Starts the stopped node with a Java agent option, and returns the node and its log.
-fn start_with_agent(nodes: &Nodes, port: u16, rules: &Path) -> (Running, String) {
-    let log = nodes.dir().join("with-agent.log");
+fn start_with_agent(nodes: &Nodes, port: u16, rules: &Path) -> (Process, String) {
     let option =
         format!("-Xmx1g -javaagent:/missing/jmx_prometheus_javaagent-1.0.1.jar=127.0.0.1:{port}:{}", rules.display());
     let mut command = milena();
     command.arg(nodes.log_dir(1).with_extension("properties")).env("KAFKA_OPTS", option);
-    let node = Running(command.stdout(File::create(&log).expect("the log opens")).spawn().expect("the node starts"));
-    (node, until("the node serves", || fs::read_to_string(&log).ok().filter(|log| log.contains("Ready."))))
+    let mut node = Process::spawn("the node with an agent", &mut command);
+    node.until_ready();
+    let log = node.stdout();
+    (node, log)
 }
 
 #[test]

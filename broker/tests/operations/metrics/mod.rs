@@ -11,19 +11,8 @@ mod shares;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::process::Child;
 
 use milena_test_nodes::{Nodes, free_port, run, until};
-
-/// A process that is killed when this is dropped.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        _ = self.0.kill();
-        _ = self.0.wait();
-    }
-}
 
 /// Gives every node a port for its metrics, and returns the addresses by node id.
 fn open_ports(nodes: &mut Nodes) -> BTreeMap<i32, String> {

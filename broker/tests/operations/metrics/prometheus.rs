@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
-use milena_test_nodes::{free_port, until};
+use milena_test_nodes::{Process, free_port, until};
 use serde_json::Value;
 
 use super::get;
@@ -13,7 +13,7 @@ use super::get;
 pub(crate) const ALERTS: &str = include_str!("../../../../docs/monitoring/alerts.yml");
 
 pub(crate) struct Prometheus {
-    process: Child,
+    _process: Process,
     address: String,
 }
 
@@ -37,8 +37,7 @@ impl Prometheus {
         let address = format!("127.0.0.1:{}", free_port());
         let mut command = program("prometheus");
         command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb", "--web.listen-address", &address]);
-        let process = command.current_dir(dir).stderr(Stdio::null()).spawn().expect("Prometheus starts");
-        Self { process, address }
+        Self { _process: Process::spawn("Prometheus", command.current_dir(dir)), address }
     }
 
     /// Runs a query, and returns its numeric values.
@@ -57,12 +56,5 @@ impl Prometheus {
     #[track_caller]
     pub(crate) fn until(&self, query: &str) {
         until(query, || self.query(query).pop());
-    }
-}
-
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        _ = self.process.kill();
-        _ = self.process.wait();
     }
 }

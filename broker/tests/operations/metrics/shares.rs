@@ -2,9 +2,9 @@
 
 use std::process::Stdio;
 
-use milena_test_nodes::{Nodes, Voters, until};
+use milena_test_nodes::{Nodes, Process, Voters, until};
 
-use super::{Running, open_ports, produce, scrape};
+use super::{open_ports, produce, scrape};
 
 const CONSUMER: &str = "console-share-consumer --topic jobs --group workers";
 const SESSIONS: &str = "kafka_server_sharesessioncache_sharesessionscount";
@@ -56,7 +56,8 @@ fn a_share_group_shows_its_acknowledgements_its_locks_and_its_lag() {
 
     // This consumer stands still with records in its hands, because its output is not read.
     configure(&nodes, "share.record.lock.duration.ms=1000");
-    let consumer = Running(nodes.command(CONSUMER).stdout(Stdio::piped()).spawn().unwrap());
+    let consumer =
+        Process::try_spawn_uncaptured("the consumer", nodes.command(CONSUMER).stdout(Stdio::piped())).unwrap();
     until("a lock expires", || value(LOCK_TIMEOUTS).filter(|count| *count > 0));
     until("records are in flight", || value(IN_FLIGHT).filter(|count| *count > 0));
     assert_eq!([value(SESSIONS), groups("share", "Stable")], [1, 1].map(Some));

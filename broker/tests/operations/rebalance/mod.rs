@@ -3,13 +3,10 @@
 mod refusals;
 mod scaling;
 
-use std::{
-    collections::BTreeMap,
-    process::{Child, Stdio},
-};
+use std::{collections::BTreeMap, process::Stdio};
 
 use milena_client::{Client, Servers, Settings, addresses};
-use milena_test_nodes::{Nodes, until};
+use milena_test_nodes::{Nodes, Process, until};
 
 /// Turns off the disk reserve, because the disk of the test machine may be nearly full.
 const ANY_DISK: &str = "--keep-free 0";
@@ -61,21 +58,14 @@ fn are_in_sync(rows: &[Row]) -> bool {
 }
 
 /// A command in the background. Dropping it kills it.
-struct Background(Child);
+struct Background(Process);
 
 impl Background {
     fn start(nodes: &Nodes, words: &str) -> Self {
-        Self(nodes.command(words).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap())
+        Self(Process::spawn(words, nodes.command(words).stdin(Stdio::piped())))
     }
 
     fn succeeds(mut self) {
-        assert!(until("the command ends", || self.0.try_wait().unwrap()).success());
-    }
-}
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        self.0.kill().unwrap();
-        self.0.wait().unwrap();
+        assert_eq!(self.0.until_ended(), Some(0));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    io::{Read as _, Write as _},
+    io::Write as _,
     sync::mpsc::{self, RecvTimeoutError, Sender},
     thread::{self, JoinHandle},
     time::Duration,
@@ -78,7 +78,7 @@ fn fill(nodes: &Nodes) -> Vec<String> {
 
     let mut producer =
         Background::start(nodes, "console-producer --topic orders --batch-size 8192 --reader-property parse.key=true");
-    producer.0.stdin.take().unwrap().write_all(lines.concat().as_bytes()).unwrap();
+    producer.0.take_stdin().write_all(lines.concat().as_bytes()).unwrap();
     producer.succeeds();
     values
 }
@@ -178,17 +178,12 @@ fn a_voter_leaves_with_the_partitions_that_it_got_after_the_plan() {
     until_all_see(&nodes, &[1, 2, 3], |rows| rows.len() == 1);
 
     let mut command = Background::start(&nodes, &format!("decommission 3 {ANY_DISK}"));
-    let (mut said, mut chunk) = (String::new(), [0; 4096]);
-    while !said.ends_with("[y/N] ") {
-        let length = command.0.stdout.as_mut().unwrap().read(&mut chunk).unwrap();
-        assert!(length > 0, "{said}");
-        said += &String::from_utf8_lossy(&chunk[..length]);
-    }
+    let said = until("it asks", || Some(command.0.stdout()).filter(|said| said.ends_with("[y/N] ")));
     assert!(said.contains("Remove node 3 from the voters"), "{said}");
 
     nodes.run("topics --create --topic late --replica-assignment 3");
     until_all_see(&nodes, &[1, 2, 3], |rows| rows.len() == 2);
-    command.0.stdin.take().unwrap().write_all(b"y\n").unwrap();
+    command.0.take_stdin().write_all(b"y\n").unwrap();
     command.succeeds();
     nodes.stop(3);
 
