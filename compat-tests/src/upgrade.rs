@@ -103,10 +103,8 @@ fn roll_all(nodes: &mut Nodes<'_>, clients: &Clients, earlier: &Program, present
     }
 
     nodes.node(NODES).add_settings("initial.broker.registration.timeout.ms=5000\n")?;
-    // It ends at the guard in its log dir. If it stopped before it had the guard, the others refuse it. Release 0.4.0 reads
-    // the guard, and cannot register. Release 0.6.0 exits when it reads the higher `milena.version` in the metadata.
-    let reasons =
-        ["in-use-by-milena", "Upgrade that node", "Upgrade this node", "could not be registered: UnsupportedVersion"];
+    // It exits when it reads the higher level in the metadata, unless the others refuse it first.
+    let reasons = ["Upgrade that node", "Upgrade this node", "could not be registered: UnsupportedVersion"];
     let names_reason = |log: String| reasons.iter().any(|text| log.contains(text));
     if restart(nodes, NODES, earlier).is_ok() || !names_reason(nodes.node(NODES).log()) {
         return Err("the earlier release was not refused, or not with the reason".into());

@@ -17,12 +17,9 @@ use crate::{
     tools::{Tool, Tools},
 };
 
-/// The tests upgrade from these commits: 0.9.0, 0.8.0, format 6, format 5, 0.7.0, and the first ones with tiering,
-/// clusters and mirrors.
-pub(crate) const UPGRADES_FROM: [&str; 8] =
-    ["494bfa28", "ef046ebf", "b60b6552", LAST_FORMAT, "e963696a", "c856783", "79ed68f", FIRST_WITH_MIRRORS];
-pub(crate) const LAST_FORMAT: &str = "e9774c1a";
-pub(crate) const FIRST_WITH_MIRRORS: &str = "35d4fab1";
+/// The tests roll a cluster from these commits, and back. The newest comes first, and the last one is the oldest build
+/// that supports a rolling upgrade.
+pub(crate) const UPGRADES_FROM: &[&str] = &["e045076f"];
 
 /// What the tests of the image and of the package need.
 pub(crate) const FOR_CONTAINERS: &[Tool] = &[Tool::Kcat, Tool::Kafka, Tool::Kafka3, Tool::Clients, Tool::Containers];

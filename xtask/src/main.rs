@@ -178,7 +178,7 @@ enum Task {
     },
     /// Rolls a cluster under load from the binary of an earlier commit to the present one, and back.
     Upgrade {
-        /// The earlier commit. The default is the last release.
+        /// The earlier commit. The default is the newest one that the part `upgrades` uses.
         #[arg(long, default_value = alone::UPGRADES_FROM[0])]
         from: String,
     },

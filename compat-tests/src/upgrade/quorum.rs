@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 use milena_protocol::kafka_uuid;
 use uuid::Uuid;
 
-use super::{highest_levels, raise};
+use super::raise;
 use crate::{
     Outcome,
     cluster::Program,
@@ -39,11 +39,7 @@ fn mix(nodes: &mut Nodes<'_>, leading: &Program, following: &Program) -> Outcome
     nodes.start_together(&[1, 2, 3])?;
     nodes.create_topic(TOPIC, 1)?;
     let directory = id_in_quorum(nodes, 3)?;
-    // Release 0.1.0 makes no snapshots by size, and has no way to change fixed voters.
-    let is_first_release = highest_levels(nodes)?[0] == 0;
-    if !is_first_release {
-        until("the voters become changeable", || raise(nodes, [("kraft.version", 1)]))?;
-    }
+    until("the voters become changeable", || raise(nodes, [("kraft.version", 1)]))?;
     for id in [1, 2] {
         nodes.stop(id)?;
         start(nodes, id, leading)?;
@@ -53,12 +49,10 @@ fn mix(nodes: &mut Nodes<'_>, leading: &Program, following: &Program) -> Outcome
     let wide = CreatableTopic::default().with_num_partitions(20).with_replication_factor(1);
     (0..8).try_for_each(|number| nodes.create(wide.clone().with_name(topic_name(&format!("wide-{number}")))))?;
     start(nodes, 3, following)?;
-    if !is_first_release {
-        if !nodes.node(3).log().contains("received from the leader") {
-            return Err("node 3 got no snapshot".into());
-        }
-        remove_and_add(nodes, 3, directory.ok_or("no directory.id")?)?;
+    if !nodes.node(3).log().contains("received from the leader") {
+        return Err("node 3 got no snapshot".into());
     }
+    remove_and_add(nodes, 3, directory)?;
 
     // The next leader needs the vote of the other release.
     let leader = nodes.active_controller()?;
@@ -75,12 +69,13 @@ fn start(nodes: &mut Nodes<'_>, id: NodeId, program: &Program) -> Outcome {
     nodes.until_whole(&[TOPIC])
 }
 
-/// The directory id that the founding release has given a voter. Up to 0.7.0, it is that of the first log dir.
-fn id_in_quorum(nodes: &Nodes<'_>, id: NodeId) -> Outcome<Option<Uuid>> {
-    let read = |dir: &str| fs::read_to_string(nodes.data_dir(id).join(dir).join("meta.properties"));
-    let own = read("metadata").ok().filter(|meta| meta.contains("milena.quorum.directory=true"));
-    let meta = own.map_or_else(|| read("logs"), Ok)?;
-    Ok(meta.lines().find_map(|line| kafka_uuid::decode(line.strip_prefix("directory.id=")?)))
+/// The directory id that the founding release has given a voter.
+fn id_in_quorum(nodes: &Nodes<'_>, id: NodeId) -> Outcome<Uuid> {
+    let meta = fs::read_to_string(nodes.data_dir(id).join("metadata/meta.properties"))?;
+    Ok(meta
+        .lines()
+        .find_map(|line| kafka_uuid::decode(line.strip_prefix("directory.id=")?))
+        .ok_or("no directory.id")?)
 }
 
 /// Both releases must know the voter by this directory id.

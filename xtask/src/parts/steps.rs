@@ -1,10 +1,9 @@
 //! The steps of parts that are more than a command line.
 
 use crate::{
-    alone::{FIRST_WITH_MIRRORS, LAST_FORMAT, UPGRADES_FROM, container_tests, earlier_build},
+    alone::{UPGRADES_FROM, container_tests, earlier_build},
     architecture::Architecture,
     arm64,
-    built::Built,
     gate::{Entry, Gate},
     release,
     setup::Setup,
@@ -36,23 +35,18 @@ pub(super) fn models(gate: &mut Gate, setup: &mut Setup) -> Outcome {
 pub(super) fn upgrades(gate: &mut Gate, setup: &mut Setup) -> Outcome {
     let (mut builds, mut upgrades) = (Vec::new(), Vec::new());
     for commit in UPGRADES_FROM {
-        let ((build, binary), mut upgrade) = (earlier_build(commit)?, setup.command("compat upgrade --from")?);
-        upgrade.arg(&binary);
-        if commit == FIRST_WITH_MIRRORS {
-            let mut mirrors = setup.command("compat mirroring --from")?;
-            mirrors.arg(binary);
-            upgrades.push(job(&format!("a mirror of {commit} goes on"), mirrors));
-        }
+        let (build, binary) = earlier_build(commit)?;
         builds.push(job(&format!("build of {commit}"), build));
-        upgrades.push(job(&format!("rolling upgrade from {commit}"), upgrade));
+
+        for suite in ["upgrade", "mirroring"] {
+            let mut upgrade = setup.command(&format!("compat {suite} --from"))?;
+            upgrade.arg(&binary);
+            upgrades.push(job(&format!("compat {suite} from {commit}"), upgrade));
+        }
     }
 
     if gate.checks_side_by_side(builds, 1, |_, _| true) {
         gate.tests_side_by_side(upgrades, 2, Entry::Program);
-
-        let mut stale = Built::command(&["test", "--workspace", "--test=binary", "stays_stale_for_an_earlier_release"]);
-        stale.env("MILENA_EARLIER_BIN", earlier_build(LAST_FORMAT)?.1);
-        gate.checks_side_by_side(vec![job(&format!("a stale log goes back to {LAST_FORMAT}"), stale)], 1, |_, _| true);
     }
     Ok(())
 }

@@ -124,7 +124,7 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Long,
         tools: &[Librdkafka, Kafka],
         input: Optimised,
-        minutes: 35,
+        minutes: 10,
         steps: &[Call("rolling upgrades from earlier commits, and back", steps::upgrades)],
     },
     Part {
