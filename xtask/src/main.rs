@@ -72,9 +72,6 @@ enum Task {
     Part(parts::Options),
     /// Searches for faults with new seeds, in the simulators and on real nodes. Keeps each failure in `target/search`.
     Search(search::Options),
-    /// Retired.
-    #[command(hide = true)]
-    Status,
     /// Installs tools of the tests, and does nothing else.
     Tools {
         /// Without any, all but those of a release, the containers, the emulators, the old Kafkas and franz-go.
@@ -105,7 +102,6 @@ enum Task {
         from_git: bool,
     },
     /// Makes `protocol/src/definitions/table.txt` anew from the message JSON inside Kafka's jars.
-    #[command(alias = "schema")]
     Definitions,
     /// Compares the definitions of two releases of Apache Kafka with each other and with Milena's; installs their jars first.
     KafkaDiff(kafka_diff::Options),
@@ -251,7 +247,6 @@ fn main() -> ExitCode {
         Task::Test { .. } => parts::run_gate(),
         Task::Part(options) => parts::run_chosen(&options),
         Task::Search(options) => search::run(&options),
-        Task::Status => Err(parts::RECORDS_ARE_RETIRED.into()),
         Task::Tools { names } if names.is_empty() => Tools::install(&Tool::usual()).map(|_| true),
         Task::Tools { names } => Tools::install(&names).map(|_| true),
         Task::Package { binary, architecture } => alone::package(binary, architecture),

@@ -19,12 +19,6 @@ use crate::{
 use report::Report;
 use table::{GATE, PARTS};
 
-/// The error of `cargo xtask status` and `cargo xtask part --changed`.
-pub(crate) const RECORDS_ARE_RETIRED: &str = "`status` and `part --changed` are retired, because the repository no longer \
-    keeps test results. Run `cargo xtask test` before a merge, `cargo xtask part NAME` for one part, and \
-    `cargo xtask search --minutes N` for new seeds. `cargo xtask part` lists the parts, and each part leaves its result in \
-    target/results. CONTRIBUTING.md says what to run when";
-
 /// The default seed of every part but the search.
 const FIXED_SEED: u64 = 1;
 
@@ -46,7 +40,6 @@ pub(crate) enum When {
     /// For every change.
     Commit,
     /// Each night, and for a release.
-    #[value(alias = "changed")]
     Long,
     /// Each night, with new seeds. No release waits for it.
     Nightly,
@@ -82,9 +75,6 @@ enum Step {
 pub(crate) struct Options {
     /// The parts to run. Without any, the command lists them.
     names: Vec<String>,
-    /// Retired.
-    #[arg(long, hide = true)]
-    changed: bool,
     /// Runs nothing, and prints the names of these kinds of parts as JSON, for a workflow.
     #[arg(long, value_delimiter = ',', conflicts_with = "names")]
     list: Vec<When>,
@@ -97,9 +87,6 @@ pub(crate) struct Options {
 
 /// Runs the chosen parts. True if all pass.
 pub(crate) fn run_chosen(options: &Options) -> Outcome<bool> {
-    if options.changed {
-        return Err(RECORDS_ARE_RETIRED.into());
-    }
     if !options.list.is_empty() {
         let listed = PARTS.iter().filter(|part| options.list.contains(&part.when));
         print_line(&serde_json::to_string(&listed.map(|part| part.name).collect::<Vec<_>>())?);
