@@ -172,6 +172,11 @@ pub(crate) trait Cluster: Send {
         self.node().data_dir()
     }
 
+    /// The log directory of every node.
+    fn data_dirs(&self) -> Vec<PathBuf> {
+        vec![self.data_dir()]
+    }
+
     /// A directory for whatever a scenario wants to write.
     fn scratch_dir(&self) -> &Path {
         self.node().scratch_dir()

@@ -1,6 +1,7 @@
 //! Three nodes of Milena that form one cluster, each of them broker and controller.
 
 use std::{
+    path::PathBuf,
     sync::atomic::{AtomicUsize, Ordering},
     thread,
     time::{Duration, Instant},
@@ -152,6 +153,10 @@ impl Cluster for ThreeMilenas {
 
     fn listener(&self, name: &str) -> Vec<String> {
         self.nodes.iter().map(|node| node.listener(name)).collect()
+    }
+
+    fn data_dirs(&self) -> Vec<PathBuf> {
+        self.nodes.iter().map(Node::data_dir).collect()
     }
 
     fn placement(&self) -> Placement {

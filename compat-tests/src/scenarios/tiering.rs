@@ -153,6 +153,7 @@ fn copy_lag(context: &mut Context<'_>) -> Outcome {
 
 fn lost_objects(context: &mut Context<'_>) -> Outcome {
     let topic = tiered_topic(context, "tiering-lost")?;
+    until_only_in_the_store(context, topic)?;
     objects_of(context, topic).iter().try_for_each(fs::remove_file)?;
 
     record_reads(context, "fetch", topic, &[0, 30])?;
@@ -162,6 +163,7 @@ fn lost_objects(context: &mut Context<'_>) -> Outcome {
 
 fn damaged_objects(context: &mut Context<'_>) -> Outcome {
     let topic = tiered_topic(context, "tiering-damaged")?;
+    until_only_in_the_store(context, topic)?;
     for path in objects_of(context, topic) {
         let mut bytes = fs::read(&path)?;
         bytes[VALUE_BYTES / 2] ^= 1;
@@ -241,6 +243,18 @@ fn record_reads(context: &mut Context<'_>, step: &str, topic: Topic<'_>, offsets
         context.record(format!("{step}:{offset}"), seen);
     }
     Ok(())
+}
+
+/// A follower of Milena checks the objects before it deletes its own segments, and uploads them again if they are lost.
+fn until_only_in_the_store(context: &Context<'_>, topic: Topic<'_>) -> Outcome {
+    let is_old_segment = |path: &PathBuf| {
+        let base_offset = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".log")?.parse::<i64>().ok());
+        base_offset.is_some_and(|base_offset| base_offset < 30)
+    };
+    context.until("no replica has a segment below offset 30", |context| {
+        let logs = context.cluster.data_dirs().into_iter().map(|dir| dir.join(format!("{}-0", topic.name)));
+        Ok((!logs.flat_map(|log| files_below(&log)).any(|path| is_old_segment(&path))).then_some(()))
+    })
 }
 
 fn until_objects(context: &Context<'_>, topic: Topic<'_>, count: usize) -> Outcome {
