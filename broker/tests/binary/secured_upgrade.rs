@@ -53,7 +53,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_secured_cluster_keeps_everything_and_its_level_until_that_is_raised() {
+fn a_secured_cluster_keeps_everything_and_stays_at_level_9_until_that_is_raised() {
     let cluster = Cluster::start();
     let in_sync = |printed: &str| {
         printed
@@ -72,9 +72,9 @@ fn a_secured_cluster_keeps_everything_and_its_level_until_that_is_raised() {
     cluster.shows("admin", "configs --describe --entity-type users --entity-name shop", "producer_byte_rate=1000000");
     cluster.shows("shop", "delegation-tokens --describe", "Total number of tokens : 1");
 
-    let level = "milena.version SupportedMinVersion: 0 SupportedMaxVersion: 10 FinalizedVersionLevel:";
-    cluster.shows("admin", "features describe", &format!("{level} 0"));
-    cluster.shows("admin", "features upgrade --feature milena.version=1", "was upgraded to 1");
-    cluster.shows("admin", "features describe", &format!("{level} 1"));
+    let level = "SupportedMaxVersion: 10 FinalizedVersionLevel:";
+    cluster.shows("admin", "features describe", &format!("{level} 9"));
+    cluster.shows("admin", "features upgrade --feature milena.version=10", "was upgraded to 10");
+    cluster.shows("admin", "features describe", &format!("{level} 10"));
     assert!(!cluster.logs().contains(" ERROR "), "{}", cluster.logs());
 }

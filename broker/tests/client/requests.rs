@@ -28,6 +28,15 @@ impl Client {
         assert_eq!(response.error_code, 0);
     }
 
+    /// The finalized level of `milena.version`.
+    pub(crate) fn milena_version(&mut self) -> i16 {
+        let request = ApiVersionsRequest::default().with_client_software_name(text("test"));
+        self.send(ApiKey::ApiVersions, 3, &request.with_client_software_version(text("1")));
+        let response: ApiVersionsResponse = self.receive(ApiKey::ApiVersions, 3);
+        let feature = response.finalized_features.iter().find(|feature| &*feature.name == "milena.version");
+        feature.map_or(0, |feature| feature.max_version_level)
+    }
+
     pub(crate) fn create_topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) {
         assert_eq!(self.try_to_create_topic(name, partitions, configs), 0);
     }

@@ -134,6 +134,7 @@ fn check(archive: &str, log_start_of_lz4: i64) {
     let broker = node.start();
     assert!(!broker.said.contains("ERROR"), "{}", broker.said);
     let mut client = broker.connect();
+    assert_eq!(client.milena_version(), 9);
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
         let topic = format!("codec-{codec}");
         let start = if codec == "lz4" { log_start_of_lz4 } else { 0 };

@@ -24,17 +24,13 @@ const DIRS: [&str; 3] = [HOME, "/a", "/b"];
 /// Stopped nodes, each with a disk of its own.
 struct Cluster {
     disks: Vec<SimDisk>,
-    /// Each cluster has its own loopback network: these tests start more nodes than `free_port` has ports.
     network: String,
 }
 
 impl Cluster {
     fn on(disks: impl Iterator<Item = SimDisk>) -> Self {
-        static CLUSTERS: AtomicU16 = AtomicU16::new(0);
         support::capture_logs();
-        let number = CLUSTERS.fetch_add(1, Ordering::Relaxed);
-        let network = format!("127.{}.{}", std::process::id() % 50 * 4 + 1 + u32::from(number / 256), number % 256);
-        Self { disks: disks.collect(), network }
+        Self { disks: disks.collect(), network: new_network() }
     }
 
     /// A cluster that began on Milena, has one record, and was released.
@@ -138,6 +134,13 @@ impl Cluster {
         });
         self.disks.iter().for_each(|disk| assert!(DIRS.iter().all(|dir| is_guarded(disk, dir))));
     }
+}
+
+/// Returns the first three parts of unused loopback addresses. These tests start more nodes than `free_port` has ports.
+pub(super) fn new_network() -> String {
+    static NETWORKS: AtomicU16 = AtomicU16::new(0);
+    let number = NETWORKS.fetch_add(1, Ordering::Relaxed);
+    format!("127.{}.{}", std::process::id() % 50 * 4 + 1 + u32::from(number / 256), number % 256)
 }
 
 fn is_guarded(disk: &SimDisk, dir: &str) -> bool {

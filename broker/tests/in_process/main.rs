@@ -22,6 +22,7 @@ mod dynamic_cluster;
 mod fetch_sessions;
 mod invariants;
 mod metadata;
+mod migration;
 mod mirrored_partitions;
 mod moves;
 mod old_clients;

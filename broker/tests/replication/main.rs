@@ -11,6 +11,7 @@ mod former;
 mod hanging;
 mod hints;
 mod impostors;
+mod killed_clusters;
 mod long_link;
 mod lost;
 mod mirrored_losses;

@@ -193,7 +193,7 @@ fn nodes_of_format_version_5_keep_their_votes_and_their_records() {
     assert_eq!(cluster.produce("11"), 10);
     assert_eq!(cluster.read_all(), (0..11).map(|offset| (offset, (offset + 1).to_string())).collect());
 
-    cluster.until_run("features upgrade --feature milena.version=6");
+    assert_eq!(Client::connect(cluster.address(1)).milena_version(), 9);
     cluster.make_voters_changeable();
     cluster.restart(3);
     cluster.until_voters(&[1, 2, 3]);
