@@ -26,24 +26,17 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 ///
 /// | level | what it allows |
 /// |---|---|
-/// | 0 | what releases without this feature read and write |
-/// | 1 | every node names its levels when it connects, and refuses records that it cannot read; replicas report how far they have compacted; markers of several producers share a request |
-/// | 2 | the records `Adopted` and `Guard`, and the guard in `meta.properties` |
-/// | 3 | tiered storage: the records `Tier` and `DeletedTier`, and the operation that writes them |
-/// | 4 | mirrors: the record `Mirror`, and the operation that writes it |
-/// | 5 | replicas compare their logs and repair each other: the request ReplicaCheck |
-/// | 6 | elections after an outage: dead brokers leave an ISR together, witnesses end a wait, and a partition records such an election |
-/// | 7 | a partition records its incomplete replicas, those that an election has passed over, and its lost offsets |
-/// | 8 | backups: the request that holds commits, and topics that a restore creates and fills |
-/// | 9 | ACLs for the groups in OAuth tokens, and the topic configs of schema validation |
+/// | below 9 | only stored metadata has these levels: the first active controller [raises](crate::upgrade) them |
+/// | 9 | the lowest level at which a cluster runs |
 /// | 10 | ALLOWs for every spelling of an address; the origin of `min.insync.replicas`; the log's epoch in share states |
 pub const MILENA_VERSION: &str = "milena.version";
 /// The highest level of [`MILENA_VERSION`] that this release supports. New clusters begin with it.
 pub const MILENA_VERSION_MAX: i16 = 10;
-/// The lowest level of [`MILENA_VERSION`] at which every node can read the guard.
+/// An operator requests the guard with an upgrade to this level of [`MILENA_VERSION`].
 pub(crate) const GUARD_LEVEL: i16 = 2;
 
-/// The features that this release supports: (feature, lowest level, highest level).
+/// The features that this release supports: (feature, lowest level, highest level). Kafka's controllers refuse a joined broker
+/// whose range of [`MILENA_VERSION`] excludes 0.
 pub const SUPPORTED_FEATURES: &[(&str, i16, i16)] = &[
     (METADATA_VERSION, 7, 33),
     (KRAFT_VERSION, 0, 1),
@@ -55,20 +48,13 @@ pub const SUPPORTED_FEATURES: &[(&str, i16, i16)] = &[
     (MILENA_VERSION, 0, MILENA_VERSION_MAX),
 ];
 
-/// The ranges of [`SUPPORTED_FEATURES`] that were narrower in release 0.6.0, which follows Kafka 4.3.
-pub const KAFKA_4_3_FEATURES: [(&str, i16, i16); 2] = [(METADATA_VERSION, 7, 30), (SHARE_VERSION, 0, 1)];
-
-/// Marks the registration of a broker that reads the records of ACLs, credentials and quotas. Clients never see it.
-pub const SECURITY_RECORDS: &str = "milena.security.records";
-
-/// Marks the registration of a broker that proves its identity in each fetch. Clients never see it.
-pub const FETCH_PROOF: &str = "milena.fetch.proof";
-
-/// Marks the registration of a broker that reports its logs for elections. Clients never see it.
-pub const LOG_REPORTS: &str = "milena.log.reports";
-
-/// Marks the registration of a broker that serves several fetchers of one follower. Clients never see it.
-pub const FETCH_LANES: &str = "milena.fetch.lanes";
+/// Every broker's registration has these markers, because the previous release reads them. Clients never see them.
+const MARKERS: &[(&str, i16, i16)] = &[
+    ("milena.security.records", 0, 0),
+    ("milena.fetch.proof", 0, 0),
+    ("milena.log.reports", 0, 0),
+    ("milena.fetch.lanes", 0, 0),
+];
 
 /// Marks the registration of a broker that applies ACLs to the groups in OAuth tokens. Clients never see it.
 pub const GROUP_ACLS: &str = "milena.group.acls";
@@ -81,12 +67,7 @@ pub const SCHEMAS_IN: &str = "milena.schemas.in.";
 
 /// The features that every broker registers with.
 pub fn registered_features() -> impl Iterator<Item = &'static (&'static str, i16, i16)> {
-    SUPPORTED_FEATURES.iter().chain(&[
-        (SECURITY_RECORDS, 0, 0),
-        (FETCH_PROOF, 0, 0),
-        (LOG_REPORTS, 0, 0),
-        (FETCH_LANES, 0, 0),
-    ])
+    SUPPORTED_FEATURES.iter().chain(MARKERS)
 }
 
 /// The finalized feature levels. A feature at level 0 is not listed.
@@ -95,13 +76,6 @@ pub struct FeaturesImage {
     pub(super) finalized: OrdMap<Arc<str>, i16>,
     /// Whether the controllers are Apache Kafka's. No record stores this.
     pub(super) is_joined: bool,
-}
-
-/// Whether a joined broker has a capability. Kafka's controllers have no [`MILENA_VERSION`], so the level says nothing there.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum WhileJoined {
-    On,
-    Off,
 }
 
 impl FeaturesImage {
@@ -120,105 +94,30 @@ impl FeaturesImage {
         self.level(MILENA_VERSION)
     }
 
-    /// Whether the cluster has a capability that came with this level of [`MILENA_VERSION`].
-    fn has(&self, level: i16, while_joined: WhileJoined) -> bool {
-        if self.is_joined { while_joined == WhileJoined::On } else { self.milena_version() >= level }
-    }
-
-    /// Whether followers and leaders tell each other how far they have compacted.
-    pub fn replicas_report_compaction(&self) -> bool {
-        self.has(1, WhileJoined::Off)
-    }
-
-    /// Whether every node waits for the quorum leader as long as Kafka's keys configure. Release 0.1.0 waits 600 ms.
-    pub fn has_configured_voter_timeouts(&self) -> bool {
-        self.has(1, WhileJoined::On)
-    }
-
-    /// Whether every broker appends all transaction markers of a request at once. Release 0.1.0 waits for each, so a
-    /// marker could come too late.
-    pub fn takes_markers_together(&self) -> bool {
-        self.has(1, WhileJoined::On)
-    }
-
-    /// Whether the last known ELR may name more replicas than the last leader. Release 0.1.0 then does not elect that leader.
-    pub fn remembers_replicas(&self) -> bool {
-        self.has(1, WhileJoined::Off)
-    }
-
-    /// Whether every node reads the records of tiered storage.
-    pub fn allows_tiering(&self) -> bool {
-        self.has(3, WhileJoined::Off)
-    }
-
-    /// Whether every node reads the records of mirrors.
-    pub fn allows_mirrors(&self) -> bool {
-        self.has(4, WhileJoined::Off)
-    }
-
-    /// Whether every broker holds commits for a backup, and every node reads the records of a restore.
-    pub fn allows_backups(&self) -> bool {
-        self.has(8, WhileJoined::Off)
-    }
-
-    /// Whether every node can apply ACLs to the groups in OAuth tokens.
-    pub fn allows_group_acls(&self) -> bool {
-        self.has(9, WhileJoined::Off)
-    }
-
-    /// Whether every broker checks the schema ids of the topics that are configured for it.
-    pub fn validates_schemas(&self) -> bool {
-        self.has(9, WhileJoined::Off)
+    /// Whether the cluster has a capability that came with this level of [`MILENA_VERSION`]. A joined broker has none,
+    /// because Kafka's controllers do not have that feature.
+    fn has(&self, level: i16) -> bool {
+        !self.is_joined && self.milena_version() >= level
     }
 
     /// Whether every node applies a DENY for a group to a login whose groups are unknown.
     pub fn denies_unknown_groups(&self) -> bool {
-        self.has(10, WhileJoined::Off)
+        self.has(10)
     }
 
     /// Whether every node applies an ALLOW to each spelling of its address. A DENY needs no level.
     pub fn allows_address_spellings(&self) -> bool {
-        self.has(10, WhileJoined::Off)
+        self.has(10)
     }
 
     /// Whether every controller keeps track of whether `min.insync.replicas` came from a file.
     pub fn tracks_min_isr_origin(&self) -> bool {
-        self.has(10, WhileJoined::Off)
+        self.has(10)
     }
 
     /// Whether every leader writes a share group's state with its current leader epoch.
     pub fn share_writes_have_current_epoch(&self) -> bool {
-        self.has(10, WhileJoined::Off)
-    }
-
-    /// Whether every broker compares its replicas with others, and serves batches for their repair.
-    pub fn checks_replicas(&self) -> bool {
-        self.has(5, WhileJoined::Off)
-    }
-
-    /// Whether a diverged compacted log waits for a rebuild from its leader. Kafka does not serve the requests of a rebuild.
-    pub fn rebuilds_diverged_logs(&self) -> bool {
-        self.has(0, WhileJoined::Off)
-    }
-
-    /// Whether the dead members of an ISR leave it together, and an election may trust witnesses in place of absent replicas.
-    pub fn elects_by_witnesses(&self) -> bool {
-        self.has(6, WhileJoined::Off)
-    }
-
-    /// Whether partitions have a [`PartitionIntegrity`](crate::integrity::PartitionIntegrity).
-    pub fn records_integrity(&self) -> bool {
-        self.has(7, WhileJoined::Off)
-    }
-
-    /// Whether every leader knows the leader epochs whose batches compaction has removed.
-    pub fn keeps_compacted_epochs(&self) -> bool {
-        self.has(7, WhileJoined::Off)
-    }
-
-    /// Whether every release that can run in this cluster reads the file `milena-logs.integrity`.
-    pub fn reads_integrity_file(&self) -> bool {
-        self.has(7, WhileJoined::On)
+        self.has(10)
     }
 
     /// Whether eligible leader replicas are kept (KIP-966).

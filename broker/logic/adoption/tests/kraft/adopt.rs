@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use milena_adoption::leave_out;
 use milena_metadata::acl::{AclOperation, ResourceType};
 use milena_metadata::authorizer::{Action, Authorizer};
-use milena_metadata::image::{LOG_REPORTS, SECURITY_RECORDS};
 use milena_metadata::record::{PartitionRecord, RegisterBrokerRecord};
 use milena_metadata::{MIGRATING_DIRECTORY, MetadataImage, Record, UNASSIGNED_DIRECTORY};
 use milena_protocol::principal::{Groups, Principal};
@@ -113,9 +112,10 @@ fn a_kafka_that_was_running_is_awaited_but_cannot_lead() {
     let fenced = Record::RegisterBroker(RegisterBrokerRecord { fenced: true, ..broker(3) });
     let image = adopt(cluster(7, partition(&[1, 2, 3], &[1, 2]), &[fenced])).unwrap();
     let states: Vec<_> =
-        image.brokers.iter().map(|it| (it.epoch, it.fenced, it.is_active(), it.has_feature(LOG_REPORTS))).collect();
+        image.brokers.iter().map(|it| (it.epoch, it.fenced, it.is_active(), !image.is_left_by_kafka(it))).collect();
     assert_eq!(states, [(1, false, false, true), (2, false, false, true), (3, true, false, false)]);
-    assert!(image.brokers.alive().all(|broker| broker.has_feature(SECURITY_RECORDS)));
+    // The previous release reads this marker.
+    assert!(image.brokers.alive().all(|broker| broker.has_feature("milena.log.reports")));
 }
 
 #[test]
