@@ -14,8 +14,8 @@ use crate::shell::{Outcome, cargo, say, workspace};
 /// Cargo chooses the features of third-party crates by the packages that are selected. So every build here selects the whole
 /// workspace and its examples, and finds these crates as the others left them.
 pub(crate) const PROGRAMS: [&str; 4] = ["build", "--workspace", "--bins", "--examples"];
-/// All test programs.
-pub(crate) const TESTS: [&str; 3] = ["build", "--workspace", "--tests"];
+/// The builds of all test programs. `--tests` leaves out the slow ones, as `cargo test` does, and overrides a pattern beside it.
+pub(crate) const TESTS: [[&str; 3]; 2] = [["build", "--workspace", "--tests"], ["build", "--workspace", "--test=*"]];
 /// The compatibility runner. One small example gives third-party crates the features that they have in [`PROGRAMS`].
 pub(crate) const COMPAT: [&str; 4] = ["build", "--workspace", "--bin=compat", "--example=clean"];
 

@@ -88,6 +88,7 @@ fn build(table: &Table) -> Outcome<Built> {
         "--bin=simulate",
         "--bin=simulate-nodes",
         "--test=binary",
+        "--test=replication",
         "--test=controller",
         "--test=in_process",
     ];

@@ -79,7 +79,9 @@ impl Setup {
 
     /// Adds the test programs.
     pub(crate) fn build_tests(&mut self) -> Outcome {
-        self.built.add(Built::run(&mut self.build(&TESTS), "build of the tests")?);
+        for arguments in TESTS {
+            self.built.add(Built::run(&mut self.build(&arguments), "build of the tests")?);
+        }
         Ok(())
     }
 

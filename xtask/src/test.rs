@@ -77,12 +77,13 @@ pub(crate) fn check() -> Outcome<bool> {
 }
 
 /// Clippy and `cargo doc`.
-pub(crate) fn lints_and_documentation() -> [Job; 2] {
+pub(crate) fn lints_and_documentation() -> [Job; 3] {
     // With the examples, third-party crates have the features under which clippy has checked them already.
     let mut doc = cargo(["doc", "--workspace", "--lib", "--bins", "--examples", "--no-deps", "--keep-going"]);
     doc.env("RUSTDOCFLAGS", "-D warnings");
     [
         job(LINTS, cargo(["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"])),
+        job("lints of the slow tests", cargo(["clippy", "--workspace", "--test=*", "--", "-D", "warnings"])),
         job("documentation of the code (cargo doc -D warnings)", doc),
     ]
 }
@@ -122,7 +123,7 @@ pub(crate) fn lints(gate: &mut Gate, setup: &mut Setup) -> Outcome {
 /// The tests of the gate.
 pub(crate) fn run(gate: &mut Gate, setup: &mut Setup) -> Outcome {
     // It only computes, and the tests below often wait.
-    let build = Background::start(vec![job("build of the tests", setup.build(&TESTS))]);
+    let build = Background::start(TESTS.map(|arguments| job("build of the tests", setup.build(&arguments))).into());
     scenarios(gate, setup)?;
 
     for (title, lines) in

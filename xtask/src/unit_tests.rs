@@ -1,6 +1,6 @@
 //! Runs the programs of `cargo test` side by side. A test with `#[ignore = "needs …"]` runs where all its tools are installed.
 
-use std::process::Command;
+use std::{collections::BTreeSet, process::Command};
 
 use crate::{
     gate::{Entry, Gate},
@@ -11,10 +11,16 @@ use crate::{
 };
 
 /// The programs that take longest. They begin first, so that none of them runs alone at the end.
-const LONG: [&str; 5] =
-    ["broker: binary", "broker: operations", "broker: hostile", "broker/storage: storage", "broker: in_process"];
+const LONG: [&str; 6] = [
+    "broker: replication",
+    "broker: binary",
+    "broker: operations",
+    "broker: hostile",
+    "broker/storage: storage",
+    "broker: in_process",
+];
 /// Their tests mostly wait for nodes. With one thread for each core, they would end long after all others.
-const WAITING: [&str; 2] = [LONG[0], LONG[1]];
+const WAITING: [&str; 3] = [LONG[0], LONG[1], LONG[2]];
 
 /// Which tests run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,6 +36,12 @@ pub(crate) enum Choice {
 pub(crate) fn run(gate: &mut Gate, setup: &Setup, choice: Choice) -> Outcome {
     let mut programs = setup.built.test_programs();
     programs.sort_by_key(|program| !LONG.contains(&program.name.as_str()));
+    // Both builds report most programs.
+    let mut paths = BTreeSet::new();
+    programs.retain(|program| paths.insert(program.path.clone()));
+    if let Some(missing) = LONG.iter().find(|name| programs.iter().all(|program| program.name != **name)) {
+        return Err(format!("the test program `{missing}` was not built").into());
+    }
 
     let mut jobs = Vec::new();
     for program in programs {

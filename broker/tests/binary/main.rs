@@ -28,13 +28,9 @@ mod oauth_groups;
 mod older_controllers;
 mod other_setups;
 mod producers;
-#[path = "../replication/main.rs"]
-mod replication;
 mod schema_registry;
 mod secured_upgrade;
 mod share_groups;
-#[path = "../operations/small_disk.rs"]
-mod small_disk;
 mod streams_groups;
 #[expect(dead_code, reason = "each test program uses another part of it")]
 #[path = "../support/mod.rs"]

@@ -1,6 +1,10 @@
 //! Partitions with three replicas on three processes, some of which are killed or stand still.
+#![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
 
 mod aged;
+#[expect(dead_code, reason = "each test program uses another part of the client")]
+#[path = "../client/mod.rs"]
+mod client;
 mod coordinators;
 mod damaged;
 mod degraded;
@@ -29,6 +33,11 @@ mod restored_topics;
 mod returned;
 mod scrubbed;
 mod sequences;
+#[path = "../operations/small_disk.rs"]
+mod small_disk;
+#[expect(dead_code, reason = "each test program uses another part of it")]
+#[path = "../support/mod.rs"]
+mod support;
 mod threads;
 mod tiered;
 mod waits;
@@ -62,8 +71,7 @@ use milena_test_nodes::{Nodes, Voters, until};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
 use crate::client::requests::{config_change, produce_to};
-use crate::client::{self, Client, topic_name};
-use crate::support;
+use crate::client::{Client, topic_name};
 
 const TOPIC: &str = "t";
 const TOPIC_ALREADY_EXISTS: i16 = 36;

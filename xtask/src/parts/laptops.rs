@@ -39,9 +39,12 @@ pub(super) fn portable(gate: &mut Gate, _: &mut Setup) -> Outcome {
         "--features=milena-net/portable,milena-storage/portable,milena-system/portable",
     ]);
     gate.tests(Built::with_lints(crates.args(PORTABLE)))?;
-    let mut nodes = cargo(["test", "--workspace", "--features=milena/portable", "--test=binary"]);
-    nodes.args(["--", "--test-threads=8", "replication::", "dev::"]);
-    gate.tests(Built::with_lints(nodes.args(LONG_TESTS.map(|name| format!("--skip={name}")))))
+    for tests in [&["--test=replication", "--"][..], &["--test=binary", "--", "dev::"]] {
+        let mut nodes = cargo(["test", "--workspace", "--features=milena/portable"]);
+        nodes.args(tests).arg("--test-threads=8").args(LONG_TESTS.map(|name| format!("--skip={name}")));
+        gate.tests(Built::with_lints(&mut nodes))?;
+    }
+    Ok(())
 }
 
 /// Type-checks the program for macOS on arm64, and the tests that the workflow runs there.
