@@ -103,7 +103,7 @@ async fn markers_and_coordinators_do_not_queue_behind_slow_validations() {
     let marker = EndTransactionMarker { result: TransactionResult::Abort, coordinator_epoch: 0 }.batch(7, 0, NOW);
     let appends: [Task<'_>; 3] = [
         Box::pin(async {
-            drop(partition.append(batch("client"), AppendOrigin::Client, Acks::All, NOW).await.unwrap())
+            drop(partition.append(batch("client"), AppendOrigin::Client, Acks::All, NOW).await.unwrap());
         }),
         Box::pin(async { drop(partition.append(marker, AppendOrigin::PLAIN_MARKER, Acks::All, NOW).await.unwrap()) }),
         Box::pin(async {

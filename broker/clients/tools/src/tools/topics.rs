@@ -316,10 +316,10 @@ mod tests {
 
     #[test]
     fn a_config_has_one_equals_sign_and_may_be_empty() {
-        let topic = |pair: &str| new_topic("t", &options(&format!("--config {pair}")));
-        assert_eq!(topic("cleanup.policy=").unwrap().configs[0].value.as_deref(), Some(""));
+        let empty = options("--config cleanup.policy=");
+        assert_eq!(new_topic("t", &empty).unwrap().configs, [("cleanup.policy", "")]);
         for pair in ["retention.ms", "retention.ms=1=", "retention.ms==1"] {
-            assert!(topic(pair).is_err(), "{pair}");
+            assert!(new_topic("t", &options(&format!("--config {pair}"))).is_err(), "{pair}");
         }
     }
 
@@ -346,8 +346,9 @@ mod tests {
             Some(vec![format!("{:?}", partitions.unwrap_or_default())])
         });
         crate::accepted::check("topic-config", |pair| {
-            let configs = new_topic("t", &crate::accepted::options(&OPTIONS, "config", pair)).ok()?.configs;
-            configs.iter().map(|config| Some(format!("{}={}", config.name, config.value.as_ref()?))).collect()
+            let options = crate::accepted::options(&OPTIONS, "config", pair);
+            let configs = new_topic("t", &options).ok()?.configs;
+            Some(configs.iter().map(|(key, value)| format!("{key}={value}")).collect())
         });
     }
 }
