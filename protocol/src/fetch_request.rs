@@ -68,7 +68,7 @@ pub struct Replica {
     pub epoch: i64,
     /// Proves the follower's identity, because only nodes know this id.
     pub incarnation_id: Option<Uuid>,
-    /// Whether consumers may read from it. Release 0.1.0 does not serve them.
+    /// Every Milena follower sets it. Without it, a leader of the previous release sends no consumer to that follower.
     pub serves_consumers: bool,
     /// Whether it understands partition responses that do not end its wait for the partition.
     pub keeps_waiting: bool,
