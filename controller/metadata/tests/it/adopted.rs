@@ -9,7 +9,7 @@ use milena_metadata::{Operation, Record};
 
 use crate::configs::{alter, map, resource};
 use crate::features::update;
-use crate::security::{cluster_with_tokens, one_of_each};
+use crate::security::cluster_with_tokens;
 use crate::support::Cluster;
 use crate::topics::{create, new_topic};
 
@@ -43,9 +43,8 @@ fn adopted() -> Cluster {
 }
 
 #[test]
-fn only_an_adopted_registration_lets_security_records_and_upgrades_pass() {
-    for (mut cluster, records, error_code) in [(adopted(), 1, 0), (with_a_kafka(), 0, 95)] {
-        assert_eq!(one_of_each().map(|operation| cluster.run(operation).records.len()), [records; 4]);
+fn only_an_adopted_registration_lets_upgrades_pass() {
+    for (mut cluster, error_code) in [(adopted(), 0), (with_a_kafka(), 95)] {
         assert_eq!(update(&mut cluster, 1, &[(METADATA_VERSION, 30, 1), (GROUP_VERSION, 1, 1)]).0, error_code);
     }
 }

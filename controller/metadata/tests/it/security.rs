@@ -64,7 +64,7 @@ pub(crate) fn one_mutation_a_second() -> Operation {
     Operation::AlterClientQuotas { version: 1, request: AlterClientQuotasRequest::default().with_entries(vec![entry]) }
 }
 
-pub(crate) fn one_of_each() -> [Operation; 4] {
+fn one_of_each() -> [Operation; 4] {
     let upsertion = ScramCredentialUpsertion::default().with_name(text("alice")).with_mechanism(1);
     let upsertion = upsertion.with_iterations(4096).with_salt("pepper".into()).with_salted_password(vec![1; 32].into());
     let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
