@@ -18,14 +18,9 @@ impl Backoff {
 
     /// Returns the next pause, and advances the sequence.
     pub fn next_pause(&mut self) -> Duration {
-        let pause = self.peek();
+        let pause = self.pause_at(self.count);
         self.count = self.count.saturating_add(1);
         pause
-    }
-
-    /// Returns the next pause without advancing the sequence.
-    pub fn peek(&self) -> Duration {
-        self.pause_at(self.count)
     }
 
     /// Starts again with the first pause.
@@ -66,11 +61,9 @@ mod tests {
     }
 
     #[test]
-    fn a_peek_does_not_advance_and_a_reset_starts_again() {
+    fn a_reset_starts_again() {
         let mut backoff = backoff(1, 100);
         assert_eq!(take(&mut backoff), [1, 2]);
-        assert_eq!(backoff.peek(), Duration::from_millis(4));
-        assert_eq!(take(&mut backoff), [4]);
 
         backoff.reset();
         assert_eq!(take(&mut backoff), [1, 2]);
