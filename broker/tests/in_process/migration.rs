@@ -37,8 +37,8 @@ impl Cluster {
         Self { disks: disks.collect(), network: new_network() }
     }
 
-    fn lone_node() -> Self {
-        Self::on([load("format-1/killed", ".")].into_iter())
+    fn lone_node(archive: &str, folder: &str) -> Self {
+        Self::on([load(archive, folder)].into_iter())
     }
 
     fn three_nodes(archive: &str) -> Self {
@@ -59,7 +59,7 @@ impl Cluster {
             ("controller.listener.names", "CONTROLLER".to_owned()),
             ("listeners", format!("PLAINTEXT://{0}:29092,CONTROLLER://{0}:29093", host(id))),
             ("log.dirs", LOG_DIR.to_owned()),
-            // The migration waits for one session timeout. A broker that is fenced by mistake only delays the test.
+            // A new active controller may wait for one session timeout. A broker that is fenced by mistake only delays the test.
             ("broker.session.timeout.ms", "1000".to_owned()),
             ("broker.heartbeat.interval.ms", "100".to_owned()),
             // The logs must stay as they are.
@@ -208,7 +208,7 @@ fn check_power_cuts(stored: &Cluster, first: u64, step: usize) {
 
 #[test]
 fn a_lone_node_migrates_after_a_power_cut() {
-    check_power_cuts(&Cluster::lone_node(), 0, 5);
+    check_power_cuts(&Cluster::lone_node("format-1/killed", "."), 0, 5);
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn three_nodes_of_release_0_9_migrate_after_a_power_cut() {
 /// The old binary must still find its metadata log if the release is interrupted.
 #[test]
 fn a_rollback_to_kafka_never_writes_to_the_old_metadata_log() {
-    let stored = Cluster::lone_node();
+    let stored = Cluster::lone_node("format-4/killed", "source");
     let before = files(&stored.disks[0], "frames");
     assert!(!before.is_empty());
 
