@@ -159,7 +159,7 @@ impl fmt::Display for NotHeld {
         match self {
             Self::Unsupported => write!(
                 formatter,
-                "the cluster cannot hold commits: that needs Milena on all nodes, including the controllers"
+                "the cluster cannot hold commits: that needs a current Milena on all nodes, including the controllers"
             ),
             Self::Denied => write!(
                 formatter,

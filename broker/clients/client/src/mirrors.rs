@@ -70,7 +70,7 @@ impl Client {
 }
 
 fn unsupported() -> Error {
-    let message = "The broker does not support mirrors: it runs Apache Kafka. Connect to the \
+    let message = "The broker does not support mirrors: it runs Apache Kafka or an older Milena. Connect to the \
         destination Milena cluster, not to the source.";
     Error::local("UnsupportedVersionException", message)
 }

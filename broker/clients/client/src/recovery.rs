@@ -21,7 +21,7 @@ impl Client {
         let request = OwnRequest::json(KEY, request, RESPONSE_TIME)?;
         loop {
             let Some(response) = self.call_own(To::Node(broker), &request).await? else {
-                let message = format!("Broker {broker} runs Apache Kafka.");
+                let message = format!("Broker {broker} runs Apache Kafka or an older Milena.");
                 return Err(Error { is_retriable: true, ..Error::local("UnsupportedVersionException", message) });
             };
 

@@ -245,8 +245,8 @@ fn encode(request: &Request<'_>, time: Duration) -> OwnRequest {
 
 fn decode(body: Option<Bytes>) -> Result<Response, Error> {
     let body = body.ok_or_else(|| {
-        let message = "The broker cannot restore topics: it runs Apache Kafka. Restore into a Milena cluster. \
-            To get a Kafka cluster, run \"milena storage release\" there afterwards.";
+        let message = "The broker cannot restore topics: it runs Apache Kafka or an older Milena. Restore into a current \
+            Milena cluster. To get a Kafka cluster, run \"milena storage release\" there afterwards.";
         Error::local("UnsupportedVersionException", message)
     })?;
     let (code, rest) = body.split_first_chunk().ok_or_else(unreadable)?;

@@ -19,7 +19,7 @@ impl Client {
     pub async fn verify(&mut self, leader: i32, request: &Request) -> Result<Option<Verification>, Error> {
         let request = OwnRequest::json(KEY, request, RESPONSE_TIMEOUT)?;
         let Some(response) = self.call_own(To::Node(leader), &request).await? else {
-            let message = format!("Broker {leader} cannot compare replicas: it runs Apache Kafka.");
+            let message = format!("Broker {leader} cannot compare replicas: it runs Apache Kafka or an older Milena.");
             return Err(Error::local("UnsupportedVersionException", message));
         };
         decode_json(&response)

@@ -26,9 +26,10 @@ impl Connection {
         self.0.is_usable()
     }
 
-    /// Whether the server runs Milena. Apache Kafka supports no `milena.version`.
-    pub(super) fn is_milena(&self) -> bool {
-        self.0.milena_version() > 0
+    /// Whether the server has all of Milena's own requests. Apache Kafka supports no `milena.version`. Releases below
+    /// level 8 close the connection instead of responding, and a backup must still read them before their upgrade.
+    pub(super) fn has_own_requests(&self) -> bool {
+        self.0.milena_version() >= 8
     }
 
     /// Requests the server's API versions and features.

@@ -17,7 +17,7 @@ pub(crate) struct OwnRequest {
     pub(crate) time: Duration,
 }
 
-/// The body of a response; `None` if the server runs Apache Kafka.
+/// The body of a response; `None` if the server runs Apache Kafka or an older Milena.
 type Reply = Result<Option<Bytes>, Error>;
 
 impl Client {
@@ -85,7 +85,7 @@ impl OwnRequest {
     }
 
     async fn send(&self, connection: &mut Connection) -> Reply {
-        if !connection.is_milena() {
+        if !connection.has_own_requests() {
             return Ok(None);
         }
         connection.call_own(self.key, &self.body, self.time).await.map(Some)
