@@ -87,7 +87,10 @@ fn has_loss(way: Way) -> bool {
 
 fn steps(TopicPartition { topic, partition }: &TopicPartition, way: Way) -> Option<String> {
     let step = match way {
-        Way::Wait | Way::RequestAgain(_) | Way::Elect(_) | Way::DeclareLost(_) | Way::StartBrokers => return None,
+        Way::Wait | Way::Elect(_) | Way::DeclareLost(_) | Way::StartBrokers => return None,
+        Way::RequestAgain(id) => {
+            format!("Run this command again. If broker {id} still does not respond, stop it first.")
+        }
         Way::RepairOffline(id) => format!(
             "Stop broker {id}, run \"milena repair LOG_DIR/{topic}-{partition} --yes\" on its machine, and start it \
              again. Then run this command again. If a broker returns later with the removed records, copy them back with: \
