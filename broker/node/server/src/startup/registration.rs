@@ -90,13 +90,21 @@ pub(super) async fn register(
 ) -> Result<i64, StartError> {
     let request = registration_request(config, controller, cluster_id, directory_ids, previous_broker_epoch, bound);
 
-    let time_limit = config.quorum.registration_timeout + upgrade::announce_wait(config, &controller.image());
+    let upgrade_time = upgrade::announce_wait(config, &controller.image());
+    let time_limit = config.quorum.registration_timeout + upgrade_time;
+    let mut awaits_upgrade = !upgrade_time.is_zero();
     let mut began = Instant::now();
     let mut is_duplicate = false;
     loop {
         let deadline = began + time_limit;
         let call = (4, request.clone());
         let submitted = match upgrade::wait_for_level(controller, deadline).await {
+            // The controller may now wait for the sessions of the older release. That wait gets its own time.
+            Ok(()) if awaits_upgrade => {
+                awaits_upgrade = false;
+                began = Instant::now();
+                continue;
+            }
             Ok(()) => controller.submit(call, deadline).await,
             Err(error) => Err(error),
         };
