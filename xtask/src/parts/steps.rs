@@ -32,6 +32,15 @@ pub(super) fn models(gate: &mut Gate, setup: &mut Setup) -> Outcome {
     Ok(())
 }
 
+/// Cuts the power at every disk operation of an older cluster's first startup, where the gate takes a sample. Call it
+/// after [`unit_tests`].
+pub(super) fn migration(gate: &mut Gate, setup: &mut Setup) -> Outcome {
+    let mut tests = setup.command_of(&setup.built.executable("in_process")?)?;
+    tests.arg("migration::").env("MILENA_EVERY_OPERATION", "1");
+    gate.check("a power cut at every step of the migration", &mut tests);
+    Ok(())
+}
+
 pub(super) fn upgrades(gate: &mut Gate, setup: &mut Setup) -> Outcome {
     let (mut builds, mut upgrades) = (Vec::new(), Vec::new());
     for commit in UPGRADES_FROM {

@@ -231,6 +231,7 @@ pub(crate) const PARTS: &[Part] = &[
             Run(&["xtask search --minutes 30 --seed SEED"]),
             Call("the property tests", steps::unit_tests),
             Call("the models of the coordinators", steps::models),
+            Call("the migration of older data", steps::migration),
             Run(&["xtask fuzz --seconds 30"]),
         ],
     },
