@@ -11,12 +11,13 @@ use crate::{
 };
 
 /// The programs that take longest. They begin first, so that none of them runs alone at the end.
-const LONG: [&str; 6] = [
+const LONG: [&str; 7] = [
     "broker: replication",
     "broker: binary",
     "broker: operations",
     "broker: hostile",
     "broker/storage: storage",
+    "broker: power_cuts",
     "broker: in_process",
 ];
 /// Their tests mostly wait for nodes. With one thread for each core, they would end long after all others.

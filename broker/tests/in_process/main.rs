@@ -4,7 +4,6 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of a test may panic, too")]
 
-mod adoption;
 mod authorization;
 mod broker_configs;
 mod cleaner;
@@ -22,7 +21,6 @@ mod dynamic_cluster;
 mod fetch_sessions;
 mod invariants;
 mod metadata;
-mod migration;
 mod mirrored_partitions;
 mod moves;
 mod old_clients;

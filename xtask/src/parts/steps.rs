@@ -35,7 +35,7 @@ pub(super) fn models(gate: &mut Gate, setup: &mut Setup) -> Outcome {
 /// Cuts the power at every disk operation of an older cluster's first startup, where the gate takes a sample. Call it
 /// after [`unit_tests`].
 pub(super) fn migration(gate: &mut Gate, setup: &mut Setup) -> Outcome {
-    let mut tests = setup.command_of(&setup.built.executable("in_process")?)?;
+    let mut tests = setup.command_of(&setup.built.executable("power_cuts")?)?;
     tests.arg("migration::").env("MILENA_EVERY_OPERATION", "1");
     gate.check("a power cut at every step of the migration", &mut tests);
     Ok(())
