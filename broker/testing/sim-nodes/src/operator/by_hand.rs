@@ -67,6 +67,13 @@ impl Operator {
             return;
         }
         let chosen = rand::random_range(1..segments.len());
+        // A killed broker cannot know that its newest segment is gone, and Kafka's controller elects the last leader
+        // without comparing logs. As after an unsynced power cut of all nodes, only Kafka's guarantees apply.
+        let are_all_killed = self.kills && down.len() > 1;
+        if self.cluster.world.is_joined() && are_all_killed && chosen + 1 == segments.len() {
+            return;
+        }
+
         let removed = if is_tiered && rand::random() { &segments[..chosen] } else { &segments[chosen..=chosen] };
         forgiving(&self.cluster, || removed.iter().for_each(|(_, path)| remove(&disk, path)));
         self.shortened = Some((id, index));
