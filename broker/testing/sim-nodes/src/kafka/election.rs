@@ -135,7 +135,7 @@ fn default_directory(image: &MetadataImage, broker: i32) -> Uuid {
     }
 }
 
-/// The ELR for the ISR of `after`. It may name a broker that is no replica any more.
+/// Returns the ELR after a change. As in Kafka, it may name a broker that a reassignment has removed.
 fn eligible(before: &PartitionRegistration, after: &PartitionRegistration, event: Event<'_>) -> Vec<i32> {
     if after.isr.len() >= MIN_ISR.min(before.replicas.len()) {
         return Vec::new();

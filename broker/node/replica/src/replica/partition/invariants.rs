@@ -20,7 +20,7 @@ impl Partition {
     }
 }
 
-/// With each published state. The log of a retired partition may be closed, and a failed one has lost its leadership.
+/// Checks that a stopped or deleted partition never serves again, and that a failed one follows before it leads.
 pub(super) fn check_standing(before: Standing, now: Standing) -> Result<(), BrokenInvariant> {
     let is_legal = match before {
         Standing::Led | Standing::Followed { .. } => true,
@@ -32,7 +32,7 @@ pub(super) fn check_standing(before: Standing, now: Standing) -> Result<(), Brok
     Ok(())
 }
 
-/// Before a follower appends or truncates as its leader's response demands. The core has only a copy of the log end.
+/// Checks that a follower applies its leader's response at the real log end. The core has only a copy of that offset.
 pub(super) fn check_response(fetch_offset: Offset, log_end_offset: Offset) -> Result<(), BrokenInvariant> {
     invariant!(
         fetch_offset == log_end_offset,
@@ -41,7 +41,7 @@ pub(super) fn check_response(fetch_offset: Offset, log_end_offset: Offset) -> Re
     Ok(())
 }
 
-/// After local retention has moved the log start, and before it removes a segment.
+/// Checks that local retention drops only tiered records. Call it before a segment is removed.
 pub(super) fn check_local_start(before: Offset, now: Offset, tiered_end: Offset) -> Result<(), BrokenInvariant> {
     invariant!(
         now <= before.max(tiered_end),
@@ -51,7 +51,8 @@ pub(super) fn check_local_start(before: Offset, now: Offset, tiered_end: Offset)
     Ok(())
 }
 
-/// After a repair has replaced segments, and before the old ones are removed. The ranges include lost oldest records.
+/// Checks that a repair keeps the log's offsets, including those of lost oldest records. Call it before the old
+/// segments are removed.
 pub(super) fn check_repaired(before: &Range<Offset>, now: &Range<Offset>) -> Result<(), BrokenInvariant> {
     invariant!(before == now, "a repair of segments changes the offsets of the log from {before:?} to {now:?}");
     Ok(())
