@@ -123,6 +123,18 @@ impl Cluster {
         down
     }
 
+    /// Whether a broker is neither fenced nor stopping. A dead one stays active until its session ends.
+    pub(crate) fn is_active(&self, broker: i32) -> bool {
+        self.image().is_some_and(|image| image.brokers.is_active(broker))
+    }
+
+    /// Waits until these brokers serve, and are active.
+    pub(crate) async fn until_serving(&self, brokers: &[i32]) {
+        while !brokers.iter().all(|id| self.machine(*id).node().is_some() && self.is_active(*id)) {
+            sleep(LOOK_AGAIN).await;
+        }
+    }
+
     /// Waits until a node has no [shortcoming](Cluster::shortcoming).
     pub(crate) async fn until_whole(&self, id: i32) {
         while self.shortcoming(id).is_some() {

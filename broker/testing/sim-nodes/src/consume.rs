@@ -87,47 +87,55 @@ pub(crate) async fn read(
     from: i64,
     is_whole: impl Fn(i64, &PartitionData) -> bool,
 ) -> Vec<Found> {
-    let (mut found, mut offset, partition) = (Vec::new(), from, source.partition);
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let (mut found, mut offset) = (Vec::new(), from);
     loop {
         let row = fetch(client, source, offset).await;
-        let (before, mut aborted) = (offset, BTreeSet::new());
-        let mut ahead = row.aborted_transactions.clone().unwrap_or_default();
-        for batch in batches(row.records.as_deref().unwrap_or_default()) {
-            let batch = batch.expect("a whole batch");
-            assert!(batch.crc_is_valid(), "a damaged batch at {partition}@{offset}");
-            let header = batch.header();
-            let begun = ahead.extract_if(.., |it| it.first_offset <= header.last_offset());
-            aborted.extend(begun.map(|it| it.producer_id.0));
-            offset = offset.max(header.next_offset());
-            if header.attributes.is_control() {
-                let marker = records(batch.record_bytes(), header.records_count).next();
-                let marker = marker.and_then(Result::ok).and_then(|record| ControlRecordType::parse(record.key?));
-                if marker == Some(ControlRecordType::Abort) {
-                    aborted.remove(&header.producer_id);
-                }
-                continue;
-            }
-            if header.attributes.is_transactional() && aborted.contains(&header.producer_id) {
-                continue;
-            }
-            for record in records(batch.record_bytes(), header.records_count) {
-                let record = record.expect("a record");
-                let at = header.base_offset + i64::from(record.offset_delta);
-                if at >= before {
-                    found.push(Found {
-                        offset: at,
-                        key: text(record.key.unwrap_or_default()),
-                        value: record.value.map(text),
-                    });
-                }
-            }
-        }
+        let before = offset;
+        offset = deliver(&row, before, &mut found);
+
         let may_be_downloading = store::is_used() && offset < row.last_stable_offset;
         if offset == before && !may_be_downloading && is_whole(offset, &row) {
             return found;
         }
     }
+}
+
+/// Adds the records that an application gets from the response to a fetch at `from`. Returns the next fetch offset.
+pub(crate) fn deliver(row: &PartitionData, from: i64, found: &mut Vec<Found>) -> i64 {
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let (mut offset, mut aborted) = (from, BTreeSet::new());
+    let mut ahead = row.aborted_transactions.clone().unwrap_or_default();
+    for batch in batches(row.records.as_deref().unwrap_or_default()) {
+        let batch = batch.expect("a whole batch");
+        assert!(batch.crc_is_valid(), "a damaged batch at {}@{offset}", row.partition_index);
+        let header = batch.header();
+        let begun = ahead.extract_if(.., |it| it.first_offset <= header.last_offset());
+        aborted.extend(begun.map(|it| it.producer_id.0));
+        offset = offset.max(header.next_offset());
+        if header.attributes.is_control() {
+            let marker = records(batch.record_bytes(), header.records_count).next();
+            let marker = marker.and_then(Result::ok).and_then(|record| ControlRecordType::parse(record.key?));
+            if marker == Some(ControlRecordType::Abort) {
+                aborted.remove(&header.producer_id);
+            }
+            continue;
+        }
+        if header.attributes.is_transactional() && aborted.contains(&header.producer_id) {
+            continue;
+        }
+        for record in records(batch.record_bytes(), header.records_count) {
+            let record = record.expect("a record");
+            let at = header.base_offset + i64::from(record.offset_delta);
+            if at >= from {
+                found.push(Found {
+                    offset: at,
+                    key: text(record.key.unwrap_or_default()),
+                    value: record.value.map(text),
+                });
+            }
+        }
+    }
+    offset
 }
 
 /// Asks once; `None` without an answer.

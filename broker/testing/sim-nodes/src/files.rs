@@ -71,12 +71,13 @@ pub(crate) fn properties(world: &World, id: i32, voters: &BTreeSet<i32>) -> Stri
     // As with Kafka, a replica that is absent for longer would miss tombstones and markers.
     let tombstones = if world.is_joined() { "log.cleaner.delete.retention.ms=86400000\n" } else { "" };
     let sweep = if world.has(Kind::OutageSweep) { outage_sweep::PROPERTIES } else { "" };
+    let wide = if world.has(Kind::WideOutageSweep) { outage_sweep::wide::properties() } else { String::new() };
     let large = large::properties(world);
     let log_dirs = log_dirs(world).join(",");
     format!(
         "node.id={id}\nprocess.roles={}\nlisteners={}\nadvertised.listeners={}\n\
          controller.quorum.{quorum}\ncontroller.listener.names={CONTROLLER_LISTENER}\n\
-         log.dirs={log_dirs}\n{rolling}{scrubs}{aging}{tombstones}{retention}{share}{tiering}{fetches}{sweep}{large}default.replication.factor=3\nmin.insync.replicas=2\n\
+         log.dirs={log_dirs}\n{rolling}{scrubs}{aging}{tombstones}{retention}{share}{tiering}{fetches}{sweep}{wide}{large}default.replication.factor=3\nmin.insync.replicas=2\n\
          offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n{flush}",
         list(roles().map(|(role, ..)| (*role).to_owned())),
         listeners("0.0.0.0"),

@@ -33,6 +33,7 @@ mod proxy;
 mod recreation;
 mod share;
 mod simulation;
+mod slow_start;
 mod spanning;
 mod store;
 mod tiering;

@@ -6,28 +6,36 @@
 //!
 //! A seed selects the states of the three brokers. Each combination of the states of their logs is a partition in each of four
 //! topics. Node 4 is the only controller, so the quorum needs no broker.
+//!
+//! These logs have one leader epoch and no transactions, and were all in sync. The [`wide`] sweep samples other histories.
 
 mod cases;
 mod clients;
 mod operator;
 mod script;
 mod verdict;
+pub(crate) mod wide;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_integrity::recovery::{Plan, Way};
 use milena_metadata::PartitionRegistration;
+use milena_protocol::TopicPartition;
 use milena_storage::disk::Crash;
 use tokio::time::sleep;
 
-use self::cases::{BROKERS, Case, Phase, State, TOPICS};
+use self::cases::{BROKERS, Case, Phase, Reports, State, TOPICS};
 use self::clients::Reading;
+use self::operator::{Advice, Operator};
 use self::script::{COMMITTED, LOG_DIR, Record};
 use self::verdict::Story;
 use crate::client::Client;
 use crate::cluster::{Cluster, LOOK_AGAIN};
+use crate::consume::Isolation;
+use crate::produce::Acks;
 use crate::trouble::{Lasting, Trouble};
 use crate::volume::{self, Volume};
 use crate::{files, process, produce};
@@ -52,6 +60,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 struct Sweep {
     cluster: Arc<Cluster>,
     client: Client,
+    operator: Operator,
     cases: Vec<Case>,
     stories: Vec<Story>,
     /// Of each broker's replicas, in the current phase.
@@ -105,8 +114,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>, seed: u64) {
 impl Sweep {
     fn new(cluster: Arc<Cluster>, cases: Vec<Case>) -> Self {
         Self {
-            cluster,
             client: produce::client(3),
+            operator: Operator::new(&cluster),
+            cluster,
             stories: vec![Story::default(); cases.len()],
             readings: Default::default(),
             is_written: Vec::new(),
@@ -133,9 +143,10 @@ impl Sweep {
         }
         sleep(CHECKPOINT_TIME).await;
 
+        let names: Vec<_> = self.cases.iter().map(Case::name).collect();
         for offset in 0..COMMITTED {
             let batch = Record::at(offset).batch(offset);
-            let offsets = clients::write(&mut self.client, BROKERS[0], &self.cases, &batch).await;
+            let offsets = clients::write(&mut self.client, BROKERS[0], &names, Acks::All, &batch).await;
             assert!(offsets.iter().all(|it| *it == Some(offset)), "a healthy cluster answers {offsets:?}");
         }
         sleep(CHECKPOINT_TIME * 2).await;
@@ -173,22 +184,14 @@ impl Sweep {
             disk.set_bytes(Path::new(LOG_DIR), b"");
         }
 
-        while self.cluster.machine(CONTROLLER).node().is_none() || BROKERS.into_iter().any(|id| self.is_active(id)) {
-            sleep(LOOK_AGAIN).await;
-        }
+        until_all_fenced(&self.cluster).await;
         Outage { down, dead_log_dirs }
     }
 
     /// Starts these brokers, and waits until they serve.
     async fn start(&self, outage: &mut Outage, brokers: &[i32]) {
         outage.down.retain(|id, _| !brokers.contains(id));
-        self.until_serving(brokers).await;
-    }
-
-    async fn until_serving(&self, brokers: &[i32]) {
-        while !brokers.iter().all(|id| self.cluster.machine(*id).node().is_some() && self.is_active(*id)) {
-            sleep(LOOK_AGAIN).await;
-        }
+        self.cluster.until_serving(brokers).await;
     }
 
     /// Lets the cluster work without an operator, at least until an election is due.
@@ -240,6 +243,54 @@ impl Sweep {
         }
     }
 
+    /// Takes one step for each partition that the product lists as waiting.
+    async fn follow_advice(&mut self, phase: Phase) {
+        let judged: Vec<_> = self.violations.keys().map(|at| self.cases[*at].name()).collect();
+        let shown = self.operator.show_plans(&judged).await;
+        for Advice { name, plan, .. } in &shown {
+            let at = self.position(name);
+            self.stories[at].last_way = Some(plan.way);
+            if plan.way == Way::Compare {
+                self.report_waiting(&[at], "the advice does not fit");
+            }
+        }
+
+        for Advice { name, plan, .. } in self.operator.execute_all(&shown).await {
+            self.note_consent(self.position(&name), plan, phase);
+        }
+
+        let Some((broker, taken)) = self.operator.stop_a_broker(&shown).await else { return };
+        if taken.iter().any(|it| self.cases[self.position(&it.name)].states[broker as usize - 1] == State::Corrupt) {
+            self.stories.iter_mut().for_each(|story| story.reports = Reports::Outdated);
+        }
+        for Advice { name, plan, .. } in taken {
+            self.note_consent(self.position(&name), plan, phase);
+        }
+    }
+
+    fn note_consent(&mut self, at: usize, plan: Plan, phase: Phase) {
+        let story = &mut self.stories[at];
+        let is_needless = story.consents.is_empty() && story.must_lead(&self.cases[at], phase);
+        story.on_consent(&self.cases[at], phase, plan);
+        if is_needless {
+            self.report_waiting(&[at], "needs an operator beside a provably complete log");
+        }
+    }
+
+    /// The last step of the advice to run `milena repair`: a replica that has returned with the removed records is preferred.
+    async fn copy_back_repaired_offsets(&mut self) {
+        for at in self.unjudged() {
+            let has_them = |id: &i32| {
+                let mut records = self.readings[*id as usize - 1][at].records.iter();
+                records.any(|(offset, record)| self.stories[at].has_repaired_offline(*offset) && !record.is_probe())
+            };
+            let Some(holder) = BROKERS.into_iter().find(has_them) else { continue };
+            if !self.operator.prefer(&self.cases[at].name(), holder).await {
+                self.report_waiting(&[at], "milena verify --prefer does not make the replicas equal");
+            }
+        }
+    }
+
     /// Reads all replicas once more, and panics if any case has broken a promise.
     async fn judge(&mut self) {
         self.begin_phase(Phase::WithAll);
@@ -285,8 +336,8 @@ impl Sweep {
             }
 
             let probe = Record::probe();
-            let cases: Vec<Case> = led.iter().map(|at| self.cases[*at]).collect();
-            let offsets = clients::write(&mut self.client, id, &cases, &probe.batch(COMMITTED)).await;
+            let names: Vec<_> = led.iter().map(|at| self.cases[*at].name()).collect();
+            let offsets = clients::write(&mut self.client, id, &names, Acks::All, &probe.batch(COMMITTED)).await;
             for (at, offset) in led.into_iter().zip(offsets) {
                 if let Some(offset) = offset {
                     self.is_written[at] = true;
@@ -308,11 +359,11 @@ impl Sweep {
         let mut unread = Vec::new();
         for (at, reading) in self.readings[broker as usize - 1].iter_mut().enumerate() {
             if cases.contains(&at) && !reading.has_reached(self.stories[at].acknowledged_end()) {
-                unread.push((self.cases[at], reading));
+                unread.push((self.cases[at].name(), reading));
             }
         }
         if !unread.is_empty() {
-            clients::read(&mut self.client, broker, unread).await;
+            clients::read(&mut self.client, broker, Isolation::ReadUncommitted, unread).await;
         }
     }
 
@@ -363,14 +414,23 @@ impl Sweep {
         self.cases[0].replicas().filter(|(_, state)| is_wanted(state.of_broker())).map(|(id, _)| id).collect()
     }
 
-    fn is_active(&self, broker: i32) -> bool {
-        self.cluster.image().is_some_and(|image| image.brokers.is_active(broker))
+    fn position(&self, name: &TopicPartition) -> usize {
+        self.cases.iter().position(|case| case.name() == *name).expect("each partition is a case")
     }
 
     fn partition(&self, at: usize) -> Arc<PartitionRegistration> {
-        let case = &self.cases[at];
-        let image = self.cluster.image().expect("the controller runs");
-        let topic = image.topics.by_name(case.topic.name).expect("it was created");
-        Arc::clone(&topic.partitions[&case.index])
+        registration(&self.cluster, &self.cases[at].name())
     }
+}
+
+/// Waits until the controller is back after an outage, and has fenced all brokers.
+async fn until_all_fenced(cluster: &Cluster) {
+    while cluster.machine(CONTROLLER).node().is_none() || BROKERS.into_iter().any(|id| cluster.is_active(id)) {
+        sleep(LOOK_AGAIN).await;
+    }
+}
+
+fn registration(cluster: &Cluster, name: &TopicPartition) -> Arc<PartitionRegistration> {
+    let image = cluster.image().expect("the controller runs");
+    Arc::clone(image.topics.partition(&name.topic, name.partition).expect("it was created"))
 }

@@ -60,6 +60,8 @@ pub(crate) fn run(seed: u64, world: World) -> Result<Outcome, String> {
     let cluster = Cluster::new(world, History::of(PRODUCERS as usize), calm_at);
     let mut clients = if cluster.world.has(Kind::OutageTable) {
         Host::start(CLIENTS, outage_table::run(Arc::clone(&cluster), seed))
+    } else if cluster.world.has(Kind::WideOutageSweep) {
+        Host::start(CLIENTS, outage_sweep::wide::run(Arc::clone(&cluster), seed))
     } else if cluster.world.has(Kind::OutageSweep) {
         Host::start(CLIENTS, outage_sweep::run(Arc::clone(&cluster), seed))
     } else if cluster.world.has(Kind::LatePreVotes) {

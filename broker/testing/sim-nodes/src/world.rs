@@ -20,17 +20,18 @@ const NARROW_BUFFER_BYTES: RangeInclusive<usize> = 8_192..=65_536;
 const ANSWER_BYTES: u64 = 16_384;
 
 /// The first kind needs the second.
-const BROUGHT: [(Kind, Kind); 6] = [
+const BROUGHT: [(Kind, Kind); 7] = [
     (Kind::Damage, Kind::Scrubs),
     (Kind::Standby, Kind::Compaction),
     (Kind::LateGaps, Kind::Compaction),
     (Kind::LargePartitions, Kind::NarrowLinks),
     (Kind::LogDirMoves, Kind::LogDirs),
+    (Kind::WideOutageSweep, Kind::OutageSweep),
     (Kind::OutageSweep, Kind::LogDirs),
 ];
 
 /// A joined broker lacks these features, or gives Kafka's weaker guarantees after these faults.
-const NOT_WHILE_JOINED: [Kind; 13] = [
+const NOT_WHILE_JOINED: [Kind; 14] = [
     Kind::UnsyncedPowerCuts,
     Kind::Voters,
     Kind::OldLogs,
@@ -43,6 +44,7 @@ const NOT_WHILE_JOINED: [Kind; 13] = [
     Kind::Holds,
     Kind::OutageTable,
     Kind::OutageSweep,
+    Kind::WideOutageSweep,
     Kind::LatePreVotes,
 ];
 
@@ -144,6 +146,8 @@ pub(crate) enum Kind {
     OutageTable,
     /// Instead of all other faults: one outage that leaves the replicas in all combinations of states. No seed draws it.
     OutageSweep,
+    /// Instead of all other faults: a sample of outages with lagging replicas, transactions, tiers and further failures. No seed draws it.
+    WideOutageSweep,
     /// Instead of all other faults: a candidate's pre-votes arrive after its victory. No seed draws it.
     LatePreVotes,
     /// With `--joined`: brokers take each other for Kafkas, and replicate by Kafka's rules.
@@ -181,6 +185,9 @@ pub(crate) struct Choice {
     /// Lets the brokers join a model of Kafka's controllers.
     #[arg(long, conflicts_with = "mirror")]
     pub(crate) joined: bool,
+    /// With `--only wide-outage-sweep`: runs only the case with this number.
+    #[arg(long, requires = "only")]
+    pub(crate) case: Option<usize>,
 }
 
 /// How machines may end without an order to.
@@ -240,6 +247,8 @@ pub(crate) struct World {
     pub(crate) pause_max: Duration,
     /// So many faults may last at once. An outage counts for each node.
     pub(crate) faults_max: usize,
+    /// The only case of the wide outage sweep that runs.
+    pub(crate) case: Option<usize>,
     /// Clients pause so many times longer than at their busiest. A simulation costs what its clients do.
     idleness: u32,
     kinds: BTreeSet<Kind>,
@@ -299,7 +308,11 @@ impl Choice {
         };
         let mirror = self.mirror.then(|| "--mirror".to_owned());
         let joined = self.joined.then(|| "--joined".to_owned());
-        [named("only", &self.only), named("without", &self.without), mirror, joined].into_iter().flatten().collect()
+        let case = self.case.map(|number| format!("--case={number}"));
+        [named("only", &self.only), named("without", &self.without), mirror, joined, case]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 }
 
@@ -311,7 +324,7 @@ impl World {
         let mut of_work = SmallRng::seed_from_u64(seed ^ (1 << 63));
         let is_drawn = |kind: &Kind| match kind {
             // These take no random number, so the rest of a world is the same with and without them.
-            Kind::OutageTable | Kind::OutageSweep | Kind::LatePreVotes => false,
+            Kind::OutageTable | Kind::OutageSweep | Kind::WideOutageSweep | Kind::LatePreVotes => false,
             Kind::ShareGroups => [2, 4].contains(&(seed % 5)),
             Kind::Tiering => seed % 5 == 3 || seed % 4 == 3,
             Kind::SmallFetches => seed % 7 >= 4,
@@ -389,6 +402,7 @@ impl World {
             look_up_max,
             pause_max,
             faults_max,
+            case: choice.case,
             idleness,
             kinds,
         }

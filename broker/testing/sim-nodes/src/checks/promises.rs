@@ -23,7 +23,7 @@ pub(crate) use self::controller::on_start;
 use crate::cluster::{Cluster, LOOK_AGAIN};
 use crate::files::CONTROLLER_PORT;
 use crate::world::Kind;
-use crate::{host, kafka, late_pre_votes, proxy};
+use crate::{host, kafka, late_pre_votes, proxy, slow_start};
 
 /// The metadata that nodes have shown, by site and offset.
 static IMAGES: Mutex<BTreeMap<(i32, i64), Arc<MetadataImage>>> = Mutex::new(BTreeMap::new());
@@ -57,7 +57,7 @@ pub(crate) enum End {
     Called,
 }
 
-/// How a [trap](crate::trap) or the [proxy] delays bytes that a node writes.
+/// How a [trap](crate::trap), the [proxy] or a [slow start](slow_start) delays bytes that a node writes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Delay {
     pub(crate) time: Duration,
@@ -124,6 +124,7 @@ impl Tap {
             if let Some(time) = late.or_else(|| late_pre_votes::delay(&frame)) {
                 delay = Delay { time, breaks_connection: true };
             }
+            delay.time += slow_start::delay(api_key);
 
             let was_waiting = std::mem::replace(&mut self.is_waiting, true);
             match &mut self.protocol {

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use milena_protocol::TopicPartition;
+
 use super::script::{self, COMMITTED};
 
 /// The replicas of every partition. The first leads before the outage.
@@ -126,8 +128,8 @@ impl Case {
     }
 
     /// The partition as the brokers name it.
-    pub(super) fn name(&self) -> String {
-        format!("{}-{}", self.topic.name, self.index)
+    pub(super) fn name(&self) -> TopicPartition {
+        TopicPartition::new(self.topic.name, self.index)
     }
 
     /// The brokers that have a valid copy of a committed record after the outage.

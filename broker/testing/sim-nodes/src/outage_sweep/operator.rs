@@ -1,7 +1,8 @@
-//! The operator of the sweep: runs `milena recover-partitions --yes`, and takes the steps that its plans leave to an operator.
+//! The operator of the sweeps: runs `milena recover-partitions`, and takes the steps that its plans leave to an operator.
 //!
 //! It goes ahead without the absent brokers, so that the checks see what happens to their records.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -14,86 +15,125 @@ use milena_storage::repair::CorruptLog;
 use milena_storage::{Descriptors, LogDir};
 use tokio::time::sleep;
 
-use super::cases::{BROKERS, Case, Phase, Reports, State};
+use super::cases::BROKERS;
 use super::script::LOG_DIR;
-use super::{PAUSE, Sweep};
-use crate::process;
+use super::{PAUSE, registration};
+use crate::client::Client;
+use crate::cluster::Cluster;
+use crate::{process, produce};
 
-impl Sweep {
-    /// Plans for each partition that the product lists as waiting, and takes one step for it.
-    pub(super) async fn follow_advice(&mut self, phase: Phase) {
-        let Some(Response::Waiting(topics)) = self.call(&Request::List).await else { return };
-        let mut waiting = self.unjudged();
-        waiting.retain(|at| {
-            let Case { topic, index, .. } = &self.cases[*at];
-            topics.iter().any(|(name, indexes)| name == topic.name && indexes.contains(index))
-        });
+pub(super) struct Operator {
+    cluster: Arc<Cluster>,
+    client: Client,
+}
 
-        let mut stops = Vec::new();
-        for at in waiting {
-            let Some(plan) = self.plan(at).await else { continue };
-            match plan.way {
-                Way::Wait | Way::RequestAgain(_) | Way::StartBrokers => {}
-                Way::Elect(_) | Way::DeclareLost(_) => self.execute(at, plan, phase).await,
-                Way::RepairOffline(id) | Way::StopLeader { leader: id, .. } => stops.push((id, at, plan)),
-                Way::Compare => self.report_waiting(&[at], "the advice does not fit"),
+/// What the command shows for one partition.
+#[derive(Clone, Debug)]
+pub(super) struct Advice {
+    pub(super) name: TopicPartition,
+    pub(super) plan: Plan,
+}
+
+impl Advice {
+    /// The broker that the operator must stop.
+    fn broker_to_stop(&self) -> Option<i32> {
+        match self.plan.way {
+            Way::RepairOffline(id) | Way::StopLeader { leader: id, .. } => Some(id),
+            _ => None,
+        }
+    }
+}
+
+impl Operator {
+    pub(super) fn new(cluster: &Arc<Cluster>) -> Self {
+        Self { cluster: Arc::clone(cluster), client: produce::client(3) }
+    }
+
+    /// The partitions that the brokers list as waiting. Returns `None` if the command fails.
+    pub(super) async fn list(&mut self) -> Option<BTreeSet<TopicPartition>> {
+        let mut names = BTreeSet::new();
+        for broker in self.serving() {
+            let Response::Waiting(topics) = self.call(broker, &Request::List).await? else { return None };
+            for (topic, indexes) in topics {
+                names.extend(indexes.into_iter().map(|index| TopicPartition::new(topic.as_str(), index)));
             }
         }
+        Some(names)
+    }
 
-        // A stop outdates the plans that name other brokers.
-        let Some(broker) = stops.first().map(|(id, ..)| *id) else { return };
-        stops.retain(|(id, ..)| *id == broker);
+    /// Runs the command without `--yes`, and skips the `ignored` partitions.
+    pub(super) async fn show_plans(&mut self, ignored: &[TopicPartition]) -> Vec<Advice> {
+        let mut shown = Vec::new();
+        for name in self.list().await.unwrap_or_default() {
+            if !ignored.contains(&name) {
+                shown.extend(self.show_plan(&name).await);
+            }
+        }
+        shown
+    }
+
+    /// Runs the command with `--yes --plan`. Returns the plans that a broker may have executed.
+    pub(super) async fn execute_all(&mut self, shown: &[Advice]) -> Vec<Advice> {
+        let mut taken = Vec::new();
+        for advice in shown {
+            if self.execute(advice).await {
+                taken.push(advice.clone());
+            }
+        }
+        taken
+    }
+
+    /// Follows the plans that need a stopped broker. Returns that broker and the plans, once it serves again.
+    ///
+    /// A stop outdates the plans that name other brokers, so these are left for the next run.
+    pub(super) async fn stop_a_broker(&mut self, shown: &[Advice]) -> Option<(i32, Vec<Advice>)> {
+        let broker = shown.iter().find_map(Advice::broker_to_stop)?;
         let down = self.cluster.stop(broker).await;
-        if stops.iter().any(|(_, at, _)| self.cases[*at].states[broker as usize - 1] == State::Corrupt) {
-            self.stories.iter_mut().for_each(|story| story.reports = Reports::Outdated);
-        }
-        for (_, at, plan) in stops {
-            self.note_consent(at, &plan, phase);
-            if plan.way == Way::RepairOffline(broker) {
-                self.repair_offline(broker, &self.cases[at]);
-            } else if let Some(next) = self.plan(at).await
-                && next.way.is_executable()
+
+        let mut taken = Vec::new();
+        for advice in shown {
+            if advice.broker_to_stop() != Some(broker) {
+                continue;
+            }
+            taken.push(advice.clone());
+            if advice.plan.way == Way::RepairOffline(broker) {
+                self.repair_offline(broker, &advice.name);
+            } else if let Some(next) = self.show_plan(&advice.name).await
+                && self.execute(&next).await
             {
-                self.execute(at, next, phase).await;
+                taken.push(next);
             }
         }
+
         drop(down);
-        self.until_serving(&[broker]).await;
+        self.cluster.until_serving(&[broker]).await;
+        Some((broker, taken))
     }
 
-    /// The last step of the advice to run `milena repair`: a replica that has returned with the removed records is preferred.
-    pub(super) async fn copy_back_repaired_offsets(&mut self) {
-        for at in self.unjudged() {
-            let has_them = |id: &i32| {
-                let mut records = self.readings[*id as usize - 1][at].records.iter();
-                records.any(|(offset, record)| self.stories[at].has_repaired_offline(*offset) && !record.is_probe())
-            };
-            let Some(holder) = BROKERS.into_iter().find(has_them) else { continue };
-
-            // The leader gives way before its records are replaced, and the tool then asks the new leader.
-            let deadline = process::now() + self.cluster.world.patience();
-            while self.verify(at, holder).await != Some(Verdict::Equal) {
-                if process::now() > deadline {
-                    self.report_waiting(&[at], "milena verify --prefer does not make the replicas equal");
-                    break;
-                }
-                sleep(PAUSE).await;
+    /// Repeats `milena verify --prefer`. Returns whether that has made the replicas equal.
+    pub(super) async fn prefer(&mut self, name: &TopicPartition, preferred: i32) -> bool {
+        // The leader gives way before its records are replaced, and the tool then asks the new leader.
+        let deadline = process::now() + self.cluster.world.patience();
+        while self.verify(name, preferred).await != Some(Verdict::Equal) {
+            if process::now() > deadline {
+                return false;
             }
+            sleep(PAUSE).await;
         }
+        true
     }
 
-    /// `milena verify --prefer`. Returns `None` if the request has not reached the leader.
-    async fn verify(&mut self, at: usize, preferred: i32) -> Option<Verdict> {
-        let leader = self.partition(at).leader;
+    /// Returns `None` if the request has not reached the leader.
+    async fn verify(&mut self, name: &TopicPartition, preferred: i32) -> Option<Verdict> {
+        let leader = registration(&self.cluster, name).leader;
         if !BROKERS.contains(&leader) {
             return None;
         }
 
-        let case = &self.cases[at];
-        tracing::info!("OPERATOR prefers broker {preferred} for {case}");
-        let topic = case.topic.name.to_owned();
+        tracing::info!("OPERATOR prefers broker {preferred} for {name}");
+        let topic = name.topic.to_string();
         let request =
-            verification::Request { id: rand::random(), topic, partition: case.index, prefer: Some(preferred) };
+            verification::Request { id: rand::random(), topic, partition: name.partition, prefer: Some(preferred) };
         let body = serde_json::to_vec(&request).expect("a request can be written");
         loop {
             let response = self.client.call_own(leader, verification::KEY, &body).await.ok()?;
@@ -104,51 +144,52 @@ impl Sweep {
         }
     }
 
-    async fn plan(&mut self, at: usize) -> Option<Plan> {
-        let Response::Planned(state, plan) = self.call(&request(&self.cases[at], None)).await? else { return None };
-        tracing::info!("OPERATOR plans for {}: {plan:?} in {state:?}", self.cases[at]);
-        self.stories[at].last_way = Some(plan.way);
-        Some(plan)
+    async fn show_plan(&mut self, name: &TopicPartition) -> Option<Advice> {
+        let Response::Planned(state, plan) = self.request_plan(name, None).await? else { return None };
+        tracing::info!("OPERATOR plans for {name}: {plan:?} in {state:?}");
+        Some(Advice { name: name.clone(), plan })
     }
 
-    async fn execute(&mut self, at: usize, plan: Plan, phase: Phase) {
-        let response = self.call(&request(&self.cases[at], Some(plan.clone()))).await;
-        tracing::info!("OPERATOR runs the plan for {}: {response:?}", self.cases[at]);
-        if !matches!(response, Some(Response::Changed(..))) {
-            self.note_consent(at, &plan, phase);
+    /// Returns whether a broker may have executed the plan.
+    async fn execute(&mut self, advice: &Advice) -> bool {
+        if !advice.plan.way.is_executable() {
+            return false;
         }
-    }
-
-    fn note_consent(&mut self, at: usize, plan: &Plan, phase: Phase) {
-        let story = &mut self.stories[at];
-        let is_needless = story.consents.is_empty() && story.must_lead(&self.cases[at], phase);
-        story.on_consent(&self.cases[at], phase, plan.clone());
-        if is_needless {
-            self.report_waiting(&[at], "needs an operator beside a provably complete log");
-        }
+        let response = self.request_plan(&advice.name, Some(advice.plan.clone())).await;
+        tracing::info!("OPERATOR runs the plan for {}: {response:?}", advice.name);
+        !matches!(response, Some(Response::Changed(..)))
     }
 
     /// `milena repair --yes`
-    fn repair_offline(&self, broker: i32, case: &Case) {
-        tracing::info!("OPERATOR repairs {case} on broker {broker}");
+    fn repair_offline(&self, broker: i32, name: &TopicPartition) {
+        tracing::info!("OPERATOR repairs {name} on broker {broker}");
         let disk = Arc::new(self.cluster.machine(broker).disk());
         let log_dir = LogDir::open(disk, Descriptors::new(1, 0), Path::new(LOG_DIR)).expect("the broker is down");
-        let partition = TopicPartition { topic: case.topic.name.into(), partition: case.index };
-        let checkpointed = |checkpoint| log_dir.checkpointed(checkpoint, &partition);
+        let checkpointed = |checkpoint| log_dir.checkpointed(checkpoint, name);
         let known_end =
             checkpointed(OffsetCheckpoint::RecoveryPoint).max(checkpointed(OffsetCheckpoint::HighWatermark));
         let log = CorruptLog {
             disk: Arc::clone(log_dir.disk()),
-            dir: Path::new(LOG_DIR).join(case.name()),
+            dir: Path::new(LOG_DIR).join(name.to_string()),
             known_end_offset: known_end.unwrap_or(0),
             is_compacted: checkpointed(OffsetCheckpoint::Cleaner).is_some(),
         };
         log.inspect().expect("the disk works").apply().expect("the disk works");
     }
 
-    /// Asks any broker that serves, until the work has ended. Returns `None` without a response.
-    async fn call(&mut self, request: &Request) -> Option<Response> {
-        let broker = BROKERS.into_iter().find(|id| self.cluster.machine(*id).node().is_some())?;
+    async fn request_plan(&mut self, name: &TopicPartition, execute: Option<Plan>) -> Option<Response> {
+        let broker = *self.serving().first()?;
+        let topic = name.topic.to_string();
+        let request = Request::Partition { id: rand::random(), topic, partition: name.partition, execute };
+        self.call(broker, &request).await
+    }
+
+    fn serving(&self) -> Vec<i32> {
+        BROKERS.into_iter().filter(|id| self.cluster.machine(*id).node().is_some()).collect()
+    }
+
+    /// Repeats the request until the work has ended. Returns `None` without a response.
+    async fn call(&mut self, broker: i32, request: &Request) -> Option<Response> {
         let body = serde_json::to_vec(request).expect("a request can be written");
         loop {
             let response = self.client.call_own(broker, KEY, &body).await.ok()?;
@@ -160,8 +201,4 @@ impl Sweep {
             }
         }
     }
-}
-
-fn request(case: &Case, execute: Option<Plan>) -> Request {
-    Request::Partition { id: rand::random(), topic: case.topic.name.to_owned(), partition: case.index, execute }
 }

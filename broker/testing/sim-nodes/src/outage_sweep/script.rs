@@ -9,6 +9,8 @@
 use std::path::Path;
 
 use bytes::Bytes;
+use milena_protocol::TopicPartition;
+use milena_protocol::control_record::ControlRecordType;
 use milena_protocol::record_batch::{BatchView, batches, set_base_offset, set_leader_epoch};
 use milena_protocol::records::{BatchBuilder, records};
 use milena_storage::disk::{Disk, SimDisk};
@@ -45,9 +47,19 @@ impl Record {
         Self { key: key.to_owned(), value: has_value.then(|| offset.to_string()) }
     }
 
+    /// A record with an empty value.
+    pub(super) fn with_key(key: impl Into<String>) -> Self {
+        Self { key: key.into(), value: Some(String::new()) }
+    }
+
     /// A record with a key of its own.
     pub(super) fn probe() -> Self {
-        Self { key: format!("{PROBE} {}", process::wall_clock_ms()), value: Some(String::new()) }
+        Self::with_key(format!("{PROBE} {}", process::wall_clock_ms()))
+    }
+
+    /// What [`parse`] makes of a transaction's marker.
+    pub(super) fn marker(commits: bool) -> Self {
+        Self { key: if commits { "commit marker" } else { "abort marker" }.to_owned(), value: None }
     }
 
     pub(super) fn is_probe(&self) -> bool {
@@ -57,8 +69,11 @@ impl Record {
     /// A batch of this record, for the segment that has `offset`.
     pub(super) fn batch(&self, offset: i64) -> Bytes {
         let later_segments = SEGMENTS.iter().filter(|base| **base > offset).count() as i64;
-        let timestamp = process::wall_clock_ms() - later_segments * 2 * SEGMENT_MS;
-        let mut batch = BatchBuilder::new();
+        self.build(BatchBuilder::new(), process::wall_clock_ms() - later_segments * 2 * SEGMENT_MS)
+    }
+
+    /// Completes `batch` with this record.
+    pub(super) fn build(&self, mut batch: BatchBuilder, timestamp: i64) -> Bytes {
         batch.append(timestamp, Some(self.key.as_bytes()), self.value.as_deref().map(str::as_bytes), []);
         batch.build().expect("nothing is compressed").freeze()
     }
@@ -72,7 +87,13 @@ pub(super) fn parse(bytes: &[u8]) -> Vec<(i64, Record)> {
         for record in records(batch.record_bytes(), batch.header().records_count) {
             let record = record.expect("its checksum is right");
             let offset = batch.header().base_offset + i64::from(record.offset_delta);
-            found.push((offset, Record { key: text(record.key.unwrap_or_default()), value: record.value.map(text) }));
+            let key = record.key.unwrap_or_default();
+            let record = if batch.header().attributes.is_control() {
+                Record::marker(ControlRecordType::parse(key) == Some(ControlRecordType::Commit))
+            } else {
+                Record { key: text(key), value: record.value.map(text) }
+            };
+            found.push((offset, record));
         }
     }
     found
@@ -96,7 +117,7 @@ pub(super) fn damage(disk: &SimDisk, case: &Case, broker: i32, state: State) {
     assert!(active.starts_with(LOG_DIR), "{case} is in another log dir");
 
     match state {
-        State::Shorter => edit(disk, active, |bytes| bytes.truncate(end_of(bytes, COMMITTED - 2))),
+        State::Shorter => truncate(disk, active, COMMITTED - 1),
         State::Tail => {
             let mut batch = Record::at(COMMITTED).batch(COMMITTED).to_vec();
             set_base_offset(&mut batch, COMMITTED);
@@ -104,10 +125,7 @@ pub(super) fn damage(disk: &SimDisk, case: &Case, broker: i32, state: State) {
             edit(disk, active, |bytes| bytes.extend(batch));
         }
         State::Corrupt | State::SilentlyCorrupt => {
-            edit(disk, middle, |bytes| {
-                let end = end_of(bytes, corrupt_offset(broker));
-                bytes[end - 2] ^= 1;
-            });
+            corrupt(disk, middle, corrupt_offset(broker));
             // The startup reads a segment whose index is missing.
             if state == State::Corrupt {
                 volume::remove(disk, &middle.with_extension("index"));
@@ -123,11 +141,24 @@ pub(super) fn damage(disk: &SimDisk, case: &Case, broker: i32, state: State) {
 }
 
 /// The records of a partition that a broker has quarantined.
-pub(super) fn quarantined(disk: &SimDisk, case: &Case) -> Vec<(i64, Record)> {
+pub(super) fn quarantined(disk: &SimDisk, name: &TopicPartition) -> Vec<(i64, Record)> {
     let mut found = quarantine::list(disk, Path::new(LOG_DIR)).expect("the disk works");
-    found.retain(|aside| aside.partition.as_ref().is_some_and(|partition| partition.to_string() == case.name()));
+    found.retain(|aside| aside.partition.as_ref() == Some(name));
     let files = found.into_iter().flat_map(|aside| aside.segments);
     files.flat_map(|file| parse(&disk.read(&file).unwrap_or_default())).collect()
+}
+
+/// Removes the batch with this offset from a segment, and all later ones.
+pub(super) fn truncate(disk: &SimDisk, segment: &Path, offset: i64) {
+    edit(disk, segment, |bytes| bytes.truncate(end_of(bytes, offset - 1)));
+}
+
+/// Flips a bit in the batch with this offset.
+pub(super) fn corrupt(disk: &SimDisk, segment: &Path, offset: i64) {
+    edit(disk, segment, |bytes| {
+        let end = end_of(bytes, offset);
+        bytes[end - 2] ^= 1;
+    });
 }
 
 fn edit(disk: &SimDisk, segment: &Path, change: impl FnOnce(&mut Vec<u8>)) {

@@ -94,7 +94,7 @@ pub(super) fn judge(cluster: &Cluster, case: &Case, story: &Story, logs: [&[(i64
     }
 
     for probe in story.given_up.iter().filter(|probe| !log.contains(probe)) {
-        if !cluster.machines.iter().any(|machine| script::quarantined(&machine.disk(), case).contains(probe)) {
+        if !cluster.machines.iter().any(|machine| script::quarantined(&machine.disk(), &case.name()).contains(probe)) {
             return Err(format!("the acknowledged write {probe:?} was given up, but not quarantined"));
         }
     }
@@ -165,7 +165,7 @@ fn judge_loss(cluster: &Cluster, case: &Case, story: &Story, offset: i64) -> Res
                 "the advice does not name broker {id}, which has the lost offset {offset}: {consent:?}"
             ));
         }
-        if !script::quarantined(&cluster.machine(id).disk(), case).contains(&(offset, Record::at(offset))) {
+        if !script::quarantined(&cluster.machine(id).disk(), &case.name()).contains(&(offset, Record::at(offset))) {
             return Err(format!("broker {id} has removed its copy of the lost offset {offset}"));
         }
     }
@@ -180,7 +180,7 @@ fn judge_rebuilds(case: &Case, log: &[(i64, Record)]) -> Result<(), String> {
             State::Tail => log.contains(&(COMMITTED, Record::at(COMMITTED))),
             _ => true,
         };
-        if is_prefix && trace::take_rebuild(id, case.name()) {
+        if is_prefix && trace::take_rebuild(id, case.name().to_string()) {
             return Err(format!("broker {id} has rebuilt a log that was a beginning of the leader's log"));
         }
     }
