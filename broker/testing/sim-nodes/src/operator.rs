@@ -4,6 +4,7 @@
 //! disk that is gone. In some worlds a job is an accident and its mending.
 
 mod accidents;
+pub(crate) mod advice;
 mod backups;
 mod by_hand;
 mod damage;

@@ -107,7 +107,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, seed: u64) {
     }
     sweep.start(&mut outage, &BROKERS).await;
     sweep.recover(Phase::WithAll).await;
-    sweep.copy_back_repaired_offsets().await;
+    sweep.until_refilled().await;
     sweep.judge().await;
 }
 
@@ -250,7 +250,7 @@ impl Sweep {
         for Advice { name, plan, .. } in &shown {
             let at = self.position(name);
             self.stories[at].last_way = Some(plan.way);
-            if plan.way == Way::Compare {
+            if matches!(plan.way, Way::Compare | Way::EndTransactions) {
                 self.report_waiting(&[at], "the advice does not fit");
             }
         }
@@ -277,17 +277,27 @@ impl Sweep {
         }
     }
 
-    /// The last step of the advice to run `milena repair`: a replica that has returned with the removed records is preferred.
-    async fn copy_back_repaired_offsets(&mut self) {
-        for at in self.unjudged() {
-            let has_them = |id: &i32| {
-                let mut records = self.readings[*id as usize - 1][at].records.iter();
-                records.any(|(offset, record)| self.stories[at].has_repaired_offline(*offset) && !record.is_probe())
-            };
-            let Some(holder) = BROKERS.into_iter().find(has_them) else { continue };
-            if !self.operator.prefer(&self.cases[at].name(), holder).await {
-                self.report_waiting(&[at], "milena verify --prefer does not make the replicas equal");
+    /// Waits until the replicas have copied back what `milena repair` has removed, if one of them has returned with it.
+    async fn until_refilled(&mut self) {
+        let deadline = process::now() + self.cluster.world.patience();
+        let mut unequal = self.unjudged();
+        unequal.retain(|at| self.stories[*at].has_repaired_offline());
+        loop {
+            unequal.retain(|at| !(self.is_read_everywhere(*at) && self.are_readings_equal(*at)));
+            if unequal.is_empty() || process::now() > deadline {
+                return;
             }
+
+            // A refill changes batches that were read already.
+            for at in &unequal {
+                if self.is_read_everywhere(*at) {
+                    for readings in &mut self.readings {
+                        readings[*at] = Reading::default();
+                    }
+                }
+            }
+            sleep(PAUSE).await;
+            self.read_all_replicas().await;
         }
     }
 
@@ -389,6 +399,10 @@ impl Sweep {
 
     fn is_read_everywhere(&self, at: usize) -> bool {
         BROKERS.into_iter().all(|id| self.is_read(at, id))
+    }
+
+    fn are_readings_equal(&self, at: usize) -> bool {
+        self.readings.iter().all(|readings| readings[at].records == self.readings[0][at].records)
     }
 
     fn report_waiting(&mut self, cases: &[usize], what: &str) {

@@ -160,9 +160,10 @@ async fn outside(cluster: Arc<Cluster>) {
     } else {
         // The other clients rely on every acknowledgement.
         (0..PARTITIONS).for_each(|partition| clients.start("acks=all", plain::to_all(shared(), partition)));
-        // As in Kafka, a transaction whose marker is lost stays open.
+        // A transaction whose marker is lost may stay open until the operator ends it.
         if world.crashes != Crashes::Unsynced {
             clients.start("transactions", spanning::run(shared()));
+            tokio::spawn(operator::advice::abort_held_transactions(shared()));
         }
     }
 
@@ -172,6 +173,9 @@ async fn outside(cluster: Arc<Cluster>) {
     if world.has(Kind::Tiering) {
         tokio::spawn(store::run(shared()));
         tiering::topics(world).for_each(|topic| clients.start("tiering", tiering::switch_on(shared(), topic)));
+        if world.has(Kind::RemovedFiles) {
+            tokio::spawn(operator::advice::give_up_unfinished_uploads(shared()));
+        }
     }
     let share_groups = (is_strict && world.has(Kind::ShareGroups)).then(|| share::Groups::start(&cluster));
 

@@ -6,18 +6,20 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
+use kafka_protocol::ResponseError;
 use milena_integrity::recovery::api::{KEY, Request, Response};
-use milena_integrity::recovery::{Plan, Way};
-use milena_metrics::verification::{self, Verdict, Verification};
-use milena_protocol::TopicPartition;
+use milena_integrity::recovery::{PartitionState, Plan, Way};
+use milena_protocol::{TopicIdPartition, TopicPartition};
+use milena_replica::replica::note_removed;
 use milena_storage::log_dir::OffsetCheckpoint;
 use milena_storage::repair::CorruptLog;
 use milena_storage::{Descriptors, LogDir};
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use super::PAUSE;
 use super::cases::BROKERS;
 use super::script::LOG_DIR;
-use super::{PAUSE, registration};
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::{process, produce};
@@ -31,6 +33,7 @@ pub(super) struct Operator {
 #[derive(Clone, Debug)]
 pub(super) struct Advice {
     pub(super) name: TopicPartition,
+    pub(super) state: PartitionState,
     pub(super) plan: Plan,
 }
 
@@ -53,7 +56,7 @@ impl Operator {
     pub(super) async fn list(&mut self) -> Option<BTreeSet<TopicPartition>> {
         let mut names = BTreeSet::new();
         for broker in self.serving() {
-            let Response::Waiting(topics) = self.call(broker, &Request::List).await? else { return None };
+            let Response::Waiting(topics) = call(&mut self.client, broker, &Request::List).await? else { return None };
             for (topic, indexes) in topics {
                 names.extend(indexes.into_iter().map(|index| TopicPartition::new(topic.as_str(), index)));
             }
@@ -73,14 +76,17 @@ impl Operator {
     }
 
     /// Runs the command with `--yes --plan`. Returns the plans that a broker may have executed.
-    pub(super) async fn execute_all(&mut self, shown: &[Advice]) -> Vec<Advice> {
-        let mut taken = Vec::new();
+    ///
+    /// A response may wait some seconds for the transaction coordinators, so all plans run at once.
+    pub(super) async fn execute_all(&self, shown: &[Advice]) -> Vec<Advice> {
+        let Some(broker) = self.serving().first().copied() else { return Vec::new() };
+        let mut runs = JoinSet::new();
         for advice in shown {
-            if self.execute(advice).await {
-                taken.push(advice.clone());
+            if advice.plan.way.is_executable() {
+                runs.spawn(execute(broker, advice.clone()));
             }
         }
-        taken
+        runs.join_all().await.into_iter().flatten().collect()
     }
 
     /// Follows the plans that need a stopped broker. Returns that broker and the plans, once it serves again.
@@ -98,10 +104,8 @@ impl Operator {
             taken.push(advice.clone());
             if advice.plan.way == Way::RepairOffline(broker) {
                 self.repair_offline(broker, &advice.name);
-            } else if let Some(next) = self.show_plan(&advice.name).await
-                && self.execute(&next).await
-            {
-                taken.push(next);
+            } else if let Some(next) = self.show_plan_without(broker, &advice.name).await {
+                taken.extend(self.execute_all(&[next]).await);
             }
         }
 
@@ -110,54 +114,28 @@ impl Operator {
         Some((broker, taken))
     }
 
-    /// Repeats `milena verify --prefer`. Returns whether that has made the replicas equal.
-    pub(super) async fn prefer(&mut self, name: &TopicPartition, preferred: i32) -> bool {
-        // The leader gives way before its records are replaced, and the tool then asks the new leader.
+    /// Repeats the command while the plan takes a stopped broker for a starting one. That lasts up to a session.
+    async fn show_plan_without(&mut self, stopped: i32, name: &TopicPartition) -> Option<Advice> {
         let deadline = process::now() + self.cluster.world.patience();
-        while self.verify(name, preferred).await != Some(Verdict::Equal) {
-            if process::now() > deadline {
-                return false;
-            }
-            sleep(PAUSE).await;
-        }
-        true
-    }
-
-    /// Returns `None` if the request has not reached the leader.
-    async fn verify(&mut self, name: &TopicPartition, preferred: i32) -> Option<Verdict> {
-        let leader = registration(&self.cluster, name).leader;
-        if !BROKERS.contains(&leader) {
-            return None;
-        }
-
-        tracing::info!("OPERATOR prefers broker {preferred} for {name}");
-        let topic = name.topic.to_string();
-        let request =
-            verification::Request { id: rand::random(), topic, partition: name.partition, prefer: Some(preferred) };
-        let body = serde_json::to_vec(&request).expect("a request can be written");
         loop {
-            let response = self.client.call_own(leader, verification::KEY, &body).await.ok()?;
-            let json = response.strip_prefix(&0_i16.to_be_bytes())?;
-            if let Some(Verification { verdict, .. }) = serde_json::from_slice(json).expect("a response is JSON") {
-                return Some(verdict);
+            let advice = self.show_plan(name).await?;
+            if advice.plan.way != Way::AwaitStart(stopped) {
+                return Some(advice);
             }
+            assert!(process::now() < deadline, "the plan for {name} waits for the stopped broker {stopped}");
+            sleep(PAUSE).await;
         }
     }
 
     async fn show_plan(&mut self, name: &TopicPartition) -> Option<Advice> {
-        let Response::Planned(state, plan) = self.request_plan(name, None).await? else { return None };
+        let broker = self.serving().first().copied()?;
+        let response = call(&mut self.client, broker, &request(name, None)).await?;
+        let Response::Planned(state, plan) = response else {
+            tracing::info!("OPERATOR gets no plan for {name}: {response:?}");
+            return None;
+        };
         tracing::info!("OPERATOR plans for {name}: {plan:?} in {state:?}");
-        Some(Advice { name: name.clone(), plan })
-    }
-
-    /// Returns whether a broker may have executed the plan.
-    async fn execute(&mut self, advice: &Advice) -> bool {
-        if !advice.plan.way.is_executable() {
-            return false;
-        }
-        let response = self.request_plan(&advice.name, Some(advice.plan.clone())).await;
-        tracing::info!("OPERATOR runs the plan for {}: {response:?}", advice.name);
-        !matches!(response, Some(Response::Changed(..)))
+        Some(Advice { name: name.clone(), state, plan })
     }
 
     /// `milena repair --yes`
@@ -174,31 +152,48 @@ impl Operator {
             known_end_offset: known_end.unwrap_or(0),
             is_compacted: checkpointed(OffsetCheckpoint::Cleaner).is_some(),
         };
-        log.inspect().expect("the disk works").apply().expect("the disk works");
-    }
+        let repair = log.inspect().expect("the disk works");
 
-    async fn request_plan(&mut self, name: &TopicPartition, execute: Option<Plan>) -> Option<Response> {
-        let broker = *self.serving().first()?;
-        let topic = name.topic.to_string();
-        let request = Request::Partition { id: rand::random(), topic, partition: name.partition, execute };
-        self.call(broker, &request).await
+        let topic_id = log_dir.topic_id_in(&name.to_string()).expect("the disk works").expect("the log has a topic id");
+        note_removed(&log_dir, TopicIdPartition::new(topic_id, name.partition), &repair).expect("the disk works");
+        repair.apply().expect("the disk works");
     }
 
     fn serving(&self) -> Vec<i32> {
         BROKERS.into_iter().filter(|id| self.cluster.machine(*id).node().is_some()).collect()
     }
+}
 
-    /// Repeats the request until the work has ended. Returns `None` without a response.
-    async fn call(&mut self, broker: i32, request: &Request) -> Option<Response> {
-        let body = serde_json::to_vec(request).expect("a request can be written");
-        loop {
-            let response = self.client.call_own(broker, KEY, &body).await.ok()?;
-            let (code, rest) = response.split_first_chunk().expect("a response has an error code");
-            assert_eq!(i16::from_be_bytes(*code), 0, "{request:?} is refused: {}", String::from_utf8_lossy(rest));
-            match serde_json::from_slice(rest).expect("a response is JSON") {
-                Response::Running => {}
-                response => return Some(response),
-            }
+/// Returns the advice if the broker may have executed its plan.
+async fn execute(broker: i32, advice: Advice) -> Option<Advice> {
+    let request = request(&advice.name, Some(advice.plan.clone()));
+    let response = call(&mut produce::client(3), broker, &request).await;
+    tracing::info!("OPERATOR runs the plan for {}: {response:?}", advice.name);
+    if matches!(response, Some(Response::Changed(..))) { None } else { Some(advice) }
+}
+
+/// The operator gives up no starting broker.
+fn request(name: &TopicPartition, execute: Option<Plan>) -> Request {
+    let topic = name.topic.to_string();
+    Request::Partition { id: rand::random(), topic, partition: name.partition, execute, without: Some(Vec::new()) }
+}
+
+/// Repeats the request until the work has ended. Returns `None` without a response, or if no controller confirms the metadata.
+async fn call(client: &mut Client, broker: i32, request: &Request) -> Option<Response> {
+    let body = serde_json::to_vec(request).expect("a request can be written");
+    loop {
+        let response = client.call_own(broker, KEY, &body).await.ok()?;
+        let (code, rest) = response.split_first_chunk().expect("a response has an error code");
+        let code = i16::from_be_bytes(*code);
+        if code == ResponseError::RequestTimedOut.code() {
+            tracing::info!("OPERATOR reads: {}", String::from_utf8_lossy(rest));
+            return None;
+        }
+
+        assert_eq!(code, 0, "{request:?} is refused: {}", String::from_utf8_lossy(rest));
+        match serde_json::from_slice(rest).expect("a response is JSON") {
+            Response::Running => {}
+            response => return Some(response),
         }
     }
 }

@@ -59,10 +59,9 @@ impl Story {
         self.consents.push(Consent { phase, plan, had_whole_log });
     }
 
-    /// Whether the operator has run `milena repair`, and has given up this offset with it.
-    pub(super) fn has_repaired_offline(&self, offset: i64) -> bool {
-        let mut repairs = self.consents.iter().filter(|it| matches!(it.plan.way, Way::RepairOffline(_)));
-        repairs.any(|it| it.plan.loss.offsets().any(|range| range.contains(&offset)))
+    /// Whether the operator has run `milena repair`.
+    pub(super) fn has_repaired_offline(&self) -> bool {
+        self.consents.iter().any(|consent| matches!(consent.plan.way, Way::RepairOffline(_)))
     }
 
     /// Rule 1: whether a running replica provably has all committed records.

@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_integrity::recovery::Way;
 use milena_metadata::PartitionRegistration;
 use milena_protocol::TopicPartition;
 use milena_protocol::records::BatchBuilder;
@@ -24,7 +25,7 @@ use milena_storage::disk::Crash;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use self::cases::{Case, Fate, SecondOutage, Setting};
+use self::cases::{BEGIN, Case, Fate, SecondOutage, Setting};
 use self::verdict::{Consent, Story};
 use super::cases::BROKERS;
 use super::clients::{self, Reading};
@@ -34,6 +35,7 @@ use super::{ADVICE_PAUSE, CONTROLLER, ELECTION_TIME, PAUSE, registration, until_
 use crate::client::Client;
 use crate::cluster::{Cluster, LOOK_AGAIN};
 use crate::consume::Isolation;
+use crate::operator::advice::end_transaction;
 use crate::produce::Acks;
 use crate::trouble::{Lasting, Trouble};
 use crate::{checks, process, produce, slow_start, tiering};
@@ -241,8 +243,36 @@ impl Sweep {
     async fn follow_advice(&mut self) {
         let shown = self.show_plans().await;
         self.execute_all(&shown).await;
+        for advice in &shown {
+            if advice.plan.way == Way::EndTransactions {
+                self.end_transactions(advice).await;
+            }
+        }
         if let Some((_, taken)) = self.operator.stop_a_broker(&shown).await {
             self.note_consents(taken);
+        }
+    }
+
+    /// Ends the transactions that their coordinators cannot decide. The application tells the operator the outcome of a case's
+    /// first transaction. No check depends on the others, so they are aborted.
+    async fn end_transactions(&mut self, advice: &Advice) {
+        let Some(leader) = advice.state.leader else { return };
+        for open in advice.state.undecided().unwrap_or_default() {
+            if !open.is_checked {
+                continue;
+            }
+
+            let mut commits = false;
+            if let Some(at) = self.position(&advice.name)
+                && open.first_offset == BEGIN
+            {
+                let case = self.cases[at];
+                commits = case.commits();
+                if case.is_outcome_provable() {
+                    self.report_waiting(&[at], "rule 3: needs an operator although the coordinator knows the outcome");
+                }
+            }
+            end_transaction(leader, &advice.name, open.first_offset, commits).await;
         }
     }
 

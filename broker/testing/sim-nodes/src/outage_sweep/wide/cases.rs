@@ -248,6 +248,22 @@ impl Case {
         }
     }
 
+    /// Whether it has a committed transaction.
+    pub(super) fn commits(&self) -> bool {
+        self.transaction.is_some_and(|transaction| transaction.commits)
+    }
+
+    /// Whether the coordinator can prove how the transaction has ended (`docs/lost-markers.md`).
+    pub(super) fn is_outcome_provable(&self) -> bool {
+        let is_provable = |it: Transaction| it.version == Version::BumpsEpoch && it.next != Next::Elsewhere;
+        self.setting.keeps_outcomes() && self.transaction.is_some_and(is_provable)
+    }
+
+    /// Whether the outage takes the marker from all disks, so that an election without an operator may not know of a loss.
+    fn loses_marker_silently(&self) -> bool {
+        matches!(self.shape, Shape::Shorter(_)) && !BROKERS.into_iter().any(|id| self.has(id, MARKER))
+    }
+
     /// Whether the outage damages this replica's batch at [`MARKER`].
     pub(super) fn is_victim(&self, broker: i32) -> bool {
         let (Shape::Shorter(victims) | Shape::Corrupt(victims)) = self.shape else { return false };
@@ -347,8 +363,12 @@ pub(super) fn of_seed(seed: u64, only: Option<usize>) -> Vec<Case> {
                 let next = [Next::Never, Next::Elsewhere, Next::Here][random.random_range(0..3)];
                 let is_sampled = random.random_ratio(1, 3);
 
-                let transaction = outcome.map(|commits| Transaction { commits, version, next });
-                let case = Case { number, setting, topic, index, transaction, shape };
+                // The first limit in `docs/lost-markers.md`: the next transaction of an older client would decide both.
+                let mut case = Case { number, setting, topic, index, transaction: None, shape };
+                let is_limit = version == Version::KeepsEpoch && next == Next::Here && case.loses_marker_silently();
+                let next = if is_limit { Next::Never } else { next };
+                case.transaction = outcome.map(|commits| Transaction { commits, version, next });
+
                 if only.map_or(is_sampled || case.is_basic(), |only| only == number) {
                     cases.push(case);
                     index += 1;

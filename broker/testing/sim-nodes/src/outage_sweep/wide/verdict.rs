@@ -87,10 +87,9 @@ pub(super) fn judge(cluster: &Cluster, case: &Case, story: &Story, readings: [&R
         }
     }
 
-    let is_committed = case.transaction.is_some_and(|transaction| transaction.commits);
     let is_outcome_known = case.setting.keeps_outcomes() || log.contains(&(MARKER, case.record(MARKER)));
     let is_hidden = readings.iter().any(|reading| reading.delivered.iter().all(|found| found.offset != BEGIN));
-    if is_committed && is_outcome_known && is_hidden {
+    if case.commits() && is_outcome_known && is_hidden {
         return Err(format!("rule 3: a consumer does not get the committed record at offset {BEGIN} of {log:?}"));
     }
     Ok(())
