@@ -135,7 +135,9 @@ fn two_killed_nodes_do_not_wait_for_one_that_stopped_earlier() {
     table.return_two(&[]);
 
     let logs = table.cluster.log(1) + &table.cluster.log(2);
-    for text in ["WARN UNCLEAN partition change for two-leads-0", "Expanding ISR from 1 to 1,2. ISR updated to 1,2"] {
+    for text in
+        ["as the leader of two-leads-0 without the absent replicas", "Expanding ISR from 1 to 1,2. ISR updated to 1,2"]
+    {
         assert!(logs.contains(text), "{text} is missing in {logs}");
     }
     table.return_all();

@@ -7,8 +7,8 @@ use super::lost::{FOURTH, four_brokers};
 use super::rebuilt::{NO_CLEANER, corrupt, remove_segment, segment_at};
 use super::*;
 
-const SHORT_SESSIONS: &str = "broker.session.timeout.ms=3000\nbroker.heartbeat.interval.ms=500";
-const SYNCED: &str = "log.flush.interval.messages=1";
+pub(super) const SHORT_SESSIONS: &str = "broker.session.timeout.ms=3000\nbroker.heartbeat.interval.ms=500";
+pub(super) const SYNCED: &str = "log.flush.interval.messages=1";
 
 impl Cluster {
     /// A compacted topic with `min.insync.replicas=2`. Each record has its own segment, and the last one is a tombstone.
@@ -27,7 +27,7 @@ impl Cluster {
         cluster
     }
 
-    fn until_marked_synced(&self, ids: &[i32]) {
+    pub(super) fn until_marked_synced(&self, ids: &[i32]) {
         for id in ids {
             let log_dirs = [self.log_dir(*id), self.dir().join(format!("node-{id}-2"))];
             until("the log is marked", || log_dirs.iter().find(|dir| dir.join("t-0/milena-synced").exists()));
@@ -49,11 +49,12 @@ impl Cluster {
         remove_segment(&segment_at(self, id, 2), &["index"]);
     }
 
-    fn has_elected_uncleanly(&self) -> bool {
-        (1..=3).any(|id| self.log(id).contains("UNCLEAN partition change for t-0"))
+    /// Whether a controller has logged this text.
+    pub(super) fn has_logged(&self, text: &str) -> bool {
+        (1..=3).any(|id| self.log(id).contains(text))
     }
 
-    fn until_leads(&self, id: i32) {
+    pub(super) fn until_leads(&self, id: i32) {
         until("the broker leads", || self.partition().filter(|it| it.leader_id == id));
     }
 
@@ -95,7 +96,7 @@ fn a_late_replica_repairs_the_witness_that_was_elected_without_it() {
     cluster.until_marked_synced(&[3, FOURTH]);
     cluster.kill_together();
     (1..=3).for_each(|id| cluster.launch(id));
-    until("broker 3 is elected", || cluster.has_elected_uncleanly().then_some(()));
+    until("broker 3 is elected", || cluster.has_logged("Elected broker 3 as the leader of t-0").then_some(()));
     cluster.until_leads(3);
 
     cluster.stop(3);
@@ -135,10 +136,11 @@ fn an_equal_compacted_log_is_not_rebuilt_after_an_election_without_it() {
         cluster.kill_together();
         (1..=3).for_each(|id| cluster.launch(id));
         until("broker 3 is elected", || {
-            if keys != SYNCED {
-                cluster.try_run("leader-election --election-type unclean --topic t --partition 0");
+            if keys == SYNCED {
+                return cluster.has_logged("Elected broker 3 as the leader of t-0").then_some(());
             }
-            cluster.has_elected_uncleanly().then_some(())
+            cluster.try_run("leader-election --election-type unclean --topic t --partition 0");
+            cluster.has_logged("UNCLEAN partition change for t-0").then_some(())
         });
 
         cluster.start(FOURTH);

@@ -28,6 +28,10 @@ pub struct PartitionIntegrity {
     /// The first leader epoch after the last loss, or after the election of a replica that may still have the lost records. It is also
     /// `None` if a controller of release 0.8.0 wrote this state last.
     pub loss_epoch: Option<LeaderEpoch>,
+    /// The leader epoch of the last election that may have given up committed records. An election by witnesses does not
+    /// count, and neither does one of the best of all logs, if a replica that had all committed records has kept its log.
+    /// A controller of an earlier release does not set this field, and may clear it.
+    pub lossy_election_epoch: Option<LeaderEpoch>,
 }
 
 /// A broker's report about the integrity of one of its replicas.
@@ -74,9 +78,15 @@ impl PartitionIntegrity {
         writer.int32s(&self.passed_over);
         writer.int64(self.lost.start);
         writer.int64(self.lost.end);
-        // Release 0.8.0 ignores the rest of the tagged field.
-        if let Some(epoch) = self.loss_epoch {
-            writer.int32(epoch);
+
+        // An earlier release ignores the fields that it does not know. -1 stands for `None` before another field.
+        match (self.loss_epoch, self.lossy_election_epoch) {
+            (None, None) => {}
+            (Some(loss_epoch), None) => writer.int32(loss_epoch),
+            (loss_epoch, Some(election_epoch)) => {
+                writer.int32(loss_epoch.unwrap_or(-1));
+                writer.int32(election_epoch);
+            }
         }
     }
 
@@ -85,7 +95,8 @@ impl PartitionIntegrity {
             incomplete: reader.int32s()?,
             passed_over: reader.int32s()?,
             lost: reader.int64()?..reader.int64()?,
-            loss_epoch: reader.int32().ok(),
+            loss_epoch: reader.int32().ok().filter(|epoch| *epoch >= 0),
+            lossy_election_epoch: reader.int32().ok(),
         })
     }
 }

@@ -22,6 +22,7 @@ pub mod partition_change;
 pub mod placement;
 pub mod planned_election;
 pub mod quota;
+pub mod ranking;
 pub mod reassignment;
 pub mod recently_used;
 pub mod record;

@@ -92,34 +92,50 @@ impl LogTail {
         self.end_offset
     }
 
-    /// The leader epoch of the last record.
+    /// The records below this offset were committed. A stored high watermark lags, and may be beyond a shortened log.
+    pub fn high_watermark(&self) -> Offset {
+        self.high_watermark.min(self.end_offset)
+    }
+
+    /// The leader epoch of the last record, even if that record is deleted.
     pub fn last_epoch(&self) -> Option<LeaderEpoch> {
         self.epochs.first().map(|(leader_epoch, _)| *leader_epoch)
     }
 
     /// Whether this log has the last record of `other`, or has gone so far beyond it that the reports cannot tell.
     pub fn contains(&self, other: &LogTail) -> bool {
-        let epochs = self.epoch_before(other.end_offset).zip(other.epoch_before(other.end_offset));
-        self.end_offset >= other.end_offset && epochs.is_none_or(|(own, others)| own == others)
+        self.first_missing(other, other.end_offset).is_none()
     }
 
-    /// Whether this log proves that `of_leader` is an older copy of the log with which the last leader led in
-    /// `leader_epoch`. That leader had all committed records. If a follower has a record of that epoch, the leader also
-    /// had all the follower's earlier records.
-    pub(crate) fn disproves(&self, of_leader: &LogTail, leader_epoch: LeaderEpoch) -> bool {
-        let shared_end = if self.last_epoch() >= Some(leader_epoch) { self.end_offset } else { self.high_watermark };
-        let offset = shared_end.min(self.end_offset).min(of_leader.end_offset);
-        self.epoch_before(offset).zip(of_leader.epoch_before(offset)).is_some_and(|(own, leaders)| own != leaders)
+    /// The first offset below `end` at which this log is known to lack the record of `other`, even a deleted one.
+    pub(crate) fn first_missing(&self, other: &LogTail, end: Offset) -> Option<Offset> {
+        let mut shared_end = self.shared_end(other);
+
+        // An empty log keeps the epoch of its last record, or a later one in which it has led.
+        if let Some(&(epoch, start_offset)) = other.epochs.first()
+            && start_offset == other.end_offset
+            && self.epoch_before(start_offset).is_some_and(|(own, _)| own > epoch)
+        {
+            shared_end = shared_end.min(start_offset - 1);
+        }
+        (shared_end < end).then_some(shared_end)
     }
 
-    /// Whether this log continues `other` with records that are known to be committed.
-    pub(crate) fn has_committed_beyond(&self, other: &LogTail) -> bool {
-        self.high_watermark > other.end_offset && self.contains(other)
+    /// The offset up to which both logs have the same history. Where the epochs of either log are unknown, the logs
+    /// count as equal.
+    pub(crate) fn shared_end(&self, other: &LogTail) -> Offset {
+        let mut end = self.end_offset.min(other.end_offset);
+        while let Some(((own, own_start), (others, others_start))) = self.epoch_before(end).zip(other.epoch_before(end))
+            && own != others
+        {
+            end = own_start.max(others_start);
+        }
+        end
     }
 
-    /// The leader epoch of the record just below `offset`.
-    fn epoch_before(&self, offset: Offset) -> Option<LeaderEpoch> {
-        self.epochs.iter().find(|(_, start_offset)| *start_offset < offset).map(|(leader_epoch, _)| *leader_epoch)
+    /// The leader epoch of the record just below `offset`, and its start offset.
+    fn epoch_before(&self, offset: Offset) -> Option<(LeaderEpoch, Offset)> {
+        self.epochs.iter().copied().find(|(_, start_offset)| *start_offset < offset)
     }
 }
 
@@ -216,16 +232,19 @@ mod tests {
         }
     }
 
-    /// The last leader, of the epoch 3, came back with an older copy of its disk, and the complete logs were cut to that.
     #[test]
-    fn committed_records_or_those_of_the_last_epoch_disprove_an_older_copy() {
-        let (older, complete) = (tail(4, &[(0, 0)]), tail(22, &[(0, 0), (2, 2)]));
-        assert!(complete.clone().with_high_watermark(3).disproves(&older, 3));
-        assert!(complete.disproves(&older, 2));
+    fn two_logs_share_the_records_below_their_first_difference() {
+        let log = tail(20, &[(1, 5), (3, 10)]);
+        let others = [(tail(30, &[(1, 0)]), 10), (tail(30, &[(1, 0), (2, 8), (4, 15)]), 8), (tail(30, &[(4, 30)]), 20)];
+        for (other, expected) in others {
+            assert_eq!([log.shared_end(&other), other.shared_end(&log)], [expected; 2], "{other:?}");
+        }
+    }
 
-        // The leader of the epoch 2 may have committed nothing, and the last one all of its own log.
-        assert!(!complete.clone().with_high_watermark(2).disproves(&older, 3));
-        assert!(!complete.with_high_watermark(22).disproves(&tail(2, &[(0, 0)]), 2), "a lost tail is no other log");
+    #[test]
+    fn a_later_epoch_below_the_end_of_an_empty_log_is_another_history() {
+        let empty = tail(10, &[(2, 10)]);
+        assert_eq!([1, 2, 3].map(|epoch| tail(12, &[(epoch, 0)]).contains(&empty)), [true, true, false]);
     }
 
     /// Nodes of different releases must agree on them.

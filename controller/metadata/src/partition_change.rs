@@ -5,7 +5,8 @@
 //!
 //! With eligible leader replicas (KIP-966) the ISR may become empty. A replica that leaves it below `min.insync.replicas`
 //! stays eligible to lead unless it crashes. It leads only while the ISR is empty: it may lack records that the leader has
-//! acknowledged since. If no replica is eligible either, the [`Fallback`] names the leader, and that election counts as unclean.
+//! acknowledged since. If no replica is eligible either, the [`Fallback`] names the leader, and Kafka's records mark
+//! that election as unclean even if it loses nothing.
 //! For that election, [`PartitionRegistration::last_known_elr`] remembers more replicas than in Kafka.
 
 mod event;
@@ -41,6 +42,11 @@ pub struct Fallback {
     pub witnessed: Option<i32>,
     /// The absent replicas that may have a better log than `best` and `witnessed`.
     pub passed_over: Vec<i32>,
+    /// Whether each replica that had all committed records has lost its log, so that even `best` may lack some.
+    pub has_lost_full_logs: bool,
+    /// The replicas that the reports do not suspect of lacking committed records. If they had all of them, the election
+    /// of `best` or `witnessed` keeps them in the last known ELR.
+    pub unsuspected: Vec<i32>,
     /// Leads in an unclean election. If it is `None`, the first acceptable replica leads, a complete one if possible.
     pub unclean: Option<i32>,
 }
@@ -220,6 +226,9 @@ impl PartitionChange<'_> {
         let passed_over = self.passed_over_by(leader);
         record.is_partial_election = !passed_over.is_empty();
         self.target.integrity.pass_over(&passed_over);
+        if !self.is_lossless(leader) {
+            self.target.integrity.lossy_election_epoch = Some(self.partition.leader_epoch + 1);
+        }
 
         // Only a replica without a log can be elected while its directory is not online.
         if !self.is_acceptable_leader(leader) {
@@ -243,6 +252,12 @@ impl PartitionChange<'_> {
         let is_best_reported = *best == Some(leader) || *witnessed == Some(leader);
         let replicas = if is_best_reported { passed_over } else { &self.partition.replicas };
         without(replicas, &[leader])
+    }
+
+    /// Whether the reports show that `leader` has all committed records, although it is neither in sync nor eligible.
+    fn is_lossless(&self, leader: i32) -> bool {
+        let Fallback { best, witnessed, has_lost_full_logs, .. } = self.conditions.fallback;
+        witnessed == Some(leader) || (best == Some(leader) && !has_lost_full_logs)
     }
 
     /// Checks the state `after` this change. The state before the change may come from Kafka, so nothing is assumed
@@ -417,7 +432,10 @@ impl PartitionChange<'_> {
         if after.has_leader() && self.target.replica_with_loss == Some(replica) {
             return false;
         }
-        if !self.partition.counts_on(replica) {
+        // A list that does not begin with the present leader is outdated. An earlier release may have left it.
+        let before = self.partition;
+        let is_list_outdated = before.has_leader() && before.last_known_elr.first() != Some(&before.leader);
+        if !before.counts_on(replica) || (is_list_outdated && !before.is_electable(replica)) {
             return false;
         }
         if after.adding_replicas.contains(&replica) {
@@ -426,7 +444,12 @@ impl PartitionChange<'_> {
 
         // The replicas that had all committed records still have them, as long as nothing is committed.
         let commits_nothing = self.keeps_eligible(&after.isr) || !after.has_leader();
-        commits_nothing && !matches!(elected, Elected::Unclean(_))
+        match elected {
+            Elected::Unclean(leader) => {
+                commits_nothing && self.is_lossless(leader) && self.conditions.fallback.unsuspected.contains(&replica)
+            }
+            Elected::Same | Elected::Clean(_) | Elected::Nobody => commits_nothing,
+        }
     }
 
     /// The replica that leads `after` this change, or else the one that has led last.

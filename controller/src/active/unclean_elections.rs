@@ -1,6 +1,7 @@
 //! The active controller looks for partitions that need an unclean election every `unclean.leader.election.interval.ms`.
 //!
-//! As in Kafka, switching `unclean.leader.election.enable` on elects no leader before that. The controller logs each unclean election.
+//! As in Kafka, switching `unclean.leader.election.enable` on elects no leader before that. The controller logs each
+//! election of a replica that was neither in sync nor eligible.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -15,8 +16,18 @@ const LOGGER: &str = "org.apache.kafka.controller.ReplicationControlManager";
 pub(crate) struct UncleanElection {
     partition: String,
     leader: i32,
-    /// Whether the leader is known to have the best of all logs.
-    is_best: bool,
+    basis: Basis,
+}
+
+/// What the controller knew about the new leader's log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Basis {
+    /// It is the best of all logs.
+    BestLog,
+    /// It has the records of the witnesses. Other replicas are absent.
+    Witnesses,
+    /// It may lack committed records.
+    Unclean,
 }
 
 impl UncleanElection {
@@ -25,37 +36,57 @@ impl UncleanElection {
         let Record::PartitionChange(change) = record else { return None };
         let topic = image.topics.by_id(change.topic_id)?;
         let before = topic.partitions.get(&change.partition_id)?;
-        (change.is_partial_election || before.is_unclean_leader(change.leader)).then(|| Self {
-            partition: format!("{}-{}", topic.name, change.partition_id),
-            leader: change.leader,
-            is_best: !change.is_partial_election && change.directories.is_none(),
-        })
+
+        let integrity = change.integrity.as_ref().unwrap_or(&before.integrity);
+        let basis = if integrity.lossy_election_epoch != before.integrity.lossy_election_epoch {
+            Basis::Unclean
+        } else if change.is_partial_election {
+            Basis::Witnesses
+        } else if before.is_unclean_leader(change.leader) {
+            Basis::BestLog
+        } else {
+            return None;
+        };
+        Some(Self { partition: format!("{}-{}", topic.name, change.partition_id), leader: change.leader, basis })
+    }
+
+    fn line(&self) -> String {
+        let Self { partition, leader, basis } = self;
+        match basis {
+            Basis::BestLog => format!(
+                "Elected broker {leader} as the leader of {partition}, because no other replica has a more recent log"
+            ),
+            Basis::Witnesses => format!(
+                "Elected broker {leader} as the leader of {partition} without the absent replicas, because enough \
+                 replicas that were in sync have returned. Start the other brokers with all their disks"
+            ),
+            Basis::Unclean => format!(
+                "UNCLEAN partition change for {partition}: setting new leader to {leader} using an unclean election. \
+                 This leader may lack committed records, which an offline replica or disk may still have"
+            ),
+        }
     }
 }
 
-/// Logs committed elections. Those that may have lost records have a limit of their own, so that the others cannot hide them.
+/// Logs committed elections. Each kind has a limit of its own, so that the others cannot hide those that may have lost records.
 #[derive(Default)]
 pub(crate) struct ElectionLog {
     best: LineLimit,
-    others: LineLimit,
+    witnessed: LineLimit,
+    unclean: LineLimit,
 }
 
 impl ElectionLog {
     pub(crate) fn write(&mut self, elections: Vec<UncleanElection>, now: Duration) {
-        let line = |UncleanElection { partition, leader, .. }: &UncleanElection, rest: &str| {
-            format!(
-                "UNCLEAN partition change for {partition}: setting new leader to {leader} using an unclean election. {rest}"
-            )
-        };
-        let (best, others): (Vec<_>, Vec<_>) = elections.into_iter().partition(|election| election.is_best);
+        let (best, others): (Vec<_>, Vec<_>) = elections.into_iter().partition(|it| it.basis == Basis::BestLog);
+        let (witnessed, unclean): (Vec<_>, Vec<_>) = others.into_iter().partition(|it| it.basis == Basis::Witnesses);
 
-        for text in
-            self.best.lines(now, "unclean elections", &best, |it| line(it, "No other replica has a more recent log"))
-        {
+        for text in self.best.lines(now, "elections", &best, UncleanElection::line) {
             tracing::info!(target: LOGGER, "{text}");
         }
-        let risk = "An offline replica or disk may have records that this leader does not have";
-        for text in self.others.lines(now, "unclean elections", &others, |it| line(it, risk)) {
+        let mut warnings = self.witnessed.lines(now, "elections", &witnessed, UncleanElection::line);
+        warnings.extend(self.unclean.lines(now, "unclean elections", &unclean, UncleanElection::line));
+        for text in warnings {
             tracing::warn!(target: LOGGER, "{text}");
         }
     }

@@ -7,27 +7,20 @@
 //!
 //! After one session timeout, *witnesses* can end the wait for absent replicas. A witness had all committed records,
 //! and its log has no known defect. A replica is *absent* if its broker is dead or cannot read the log. An earlier
-//! report of an absent replica still counts as evidence about the other logs. `docs/replication.md` has the rules and
-//! their limits.
+//! report of an absent replica still counts as evidence about the other logs.
+//!
+//! [`rank_logs`] orders the logs. If they conflict, only an unclean election chooses. `docs/replication.md` has the rules
+//! and their limits.
 
-use milena_protocol::{LeaderEpoch, Offset, TopicIdPartition};
+use milena_protocol::TopicIdPartition;
 
 use crate::image::{MetadataImage, PartitionRegistration};
 use crate::log_report::{LogReport, Loss, Trust};
 use crate::partition_change::Fallback;
+use crate::ranking::{Rank, RankedLog, ReplicaTail, rank_logs};
 
 use super::Context;
 use super::leadership::is_directory_online;
-
-/// Orders logs, the best last. The fields are compared in this order.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Rank {
-    /// Whether the log contains the last leader's log. It is true for all logs if that log is unknown.
-    contains_committed: bool,
-    last_epoch: Option<LeaderEpoch>,
-    end_offset: Offset,
-    has_no_loss: bool,
-}
 
 /// The replicas of a partition without a leader, the preferred one first.
 pub(super) struct Candidates<'a> {
@@ -40,6 +33,8 @@ pub(super) struct Candidates<'a> {
 struct Candidate<'a> {
     id: i32,
     report: Option<&'a LogReport>,
+    /// Set if it has reported.
+    ranked: Option<RankedLog>,
     /// Its broker is neither fenced nor stopping.
     is_active: bool,
     /// Its broker runs, and may soon be active.
@@ -66,9 +61,24 @@ impl Candidate<'_> {
         self.report.is_some() && self.is_directory_online && (self.is_active || self.is_starting)
     }
 
-    /// Whether its log has the last record of the other replica's log.
+    /// Whether its log has the last record of the other replica's log. If that record is deleted, only the epochs can tell.
     fn contains(&self, other: &Self) -> bool {
-        self.report.zip(other.report).is_some_and(|(own, other)| own.tail.contains(&other.tail))
+        let Some((own, other)) = self.report.zip(other.report) else { return false };
+        own.tail.contains(&other.tail) && own.tail.last_epoch() >= other.tail.last_epoch()
+    }
+
+    fn rank(&self) -> Option<Rank> {
+        self.ranked.map(|ranked| ranked.rank)
+    }
+
+    /// Whether it had all committed records, and neither its broker nor another log shows a defect.
+    fn is_witness(&self) -> bool {
+        self.report.is_some_and(|report| report.trust >= Trust::Intact)
+            && self.ranked.is_some_and(|ranked| ranked.is_trusted && ranked.rank.has_known_committed())
+    }
+
+    fn is_synced(&self) -> bool {
+        self.report.is_some_and(|report| report.trust == Trust::Synced)
     }
 
     fn loss(&self) -> Option<Loss> {
@@ -83,6 +93,15 @@ impl Candidate<'_> {
     /// a second, and may have records that the others have lost in a power cut.
     fn is_absent_newcomer(&self) -> bool {
         self.is_newcomer && self.report.is_none() && !self.may_lead()
+    }
+
+    /// Whether it may have a better log than the elected one: it has not reported, or it reported a better log and is
+    /// absent now.
+    fn is_passed_over(&self, witnessed: Option<&Self>) -> bool {
+        if self.report.is_none() {
+            return true;
+        }
+        !self.is_present() && witnessed.is_some_and(|leader| self.rank() > leader.rank())
     }
 
     fn has_lost_all(&self) -> bool {
@@ -113,25 +132,20 @@ impl<'a> Candidates<'a> {
         let is_awaited = |id: &i32| partition.counts_on(*id) || !is_left_by_kafka(image, *id);
         let mut replicas = Vec::new();
         for id in partition.replicas.iter().copied().filter(is_awaited) {
-            // A replica that is being added stays in the last known ELR even if it left the ISR long ago.
-            let had_all_committed = partition.last_known_leader() == Some(id)
-                || (partition.counts_on(id) && !partition.adding_replicas.contains(&id));
             replicas.push(Candidate {
                 id,
                 report: context.log_reports.get(image, topic_id, index, id),
+                ranked: None,
                 is_active: is_active(id),
                 is_starting: context.log_reports.is_starting(id),
                 is_directory_online: is_directory_online(image, partition, id),
-                had_all_committed,
+                had_all_committed: partition.had_all_committed(id),
                 may_have_all_committed: partition.counts_on(id),
                 is_newcomer: partition.is_newcomer(id),
                 is_complete: !partition.integrity.incomplete.contains(&id),
             });
         }
-
-        // The leader epoch rose by one when the partition lost its leader.
-        let last_leader =
-            partition.last_known_leader().filter(|id| !has_older_copy(&replicas, *id, partition.leader_epoch - 1));
+        rank_reported(&mut replicas, partition);
 
         // Milena cannot know whether a log still has the records that it acknowledged under Kafka.
         let is_replica_settled = |replica: &Candidate<'_>| {
@@ -139,17 +153,21 @@ impl<'a> Candidates<'a> {
         };
         let is_settled = replicas.iter().all(is_replica_settled);
 
-        Self { replicas, last_leader, is_settled }
+        Self { replicas, last_leader: partition.last_known_leader(), is_settled }
     }
 
     /// The choices for an election.
     pub(super) fn fallback(&self) -> Fallback {
         let witnessed = self.witnessed();
-        let passed_over = self.replicas.iter().filter(|replica| self.is_passed_over(replica, witnessed));
+        let passed_over = self.replicas.iter().filter(|replica| replica.is_passed_over(witnessed));
+        let unsuspected = self.replicas.iter().filter(|replica| self.is_unsuspected(replica));
         Fallback {
             best: self.best(),
             witnessed: witnessed.map(|replica| replica.id),
             passed_over: passed_over.map(|replica| replica.id).collect(),
+            // The only replica is elected without a report.
+            has_lost_full_logs: !self.has_full_log() && self.highest_rank().is_some(),
+            unsuspected: unsuspected.map(|replica| replica.id).collect(),
             unclean: self.best_available(),
         }
     }
@@ -168,7 +186,7 @@ impl<'a> Candidates<'a> {
         }
 
         // A leader that lacks committed records would truncate them from the logs on disks that are merely unmounted.
-        let has_full_log = self.replicas.iter().any(|replica| replica.had_all_committed && replica.has_kept_its_log());
+        let has_full_log = self.has_full_log();
         if !has_full_log && self.replicas.iter().any(|replica| replica.loss() == Some(Loss::LogDir)) {
             return None;
         }
@@ -183,15 +201,15 @@ impl<'a> Candidates<'a> {
             return self.without_log();
         }
 
-        let highest = self.replicas.iter().filter_map(|replica| self.rank(replica)).max()?;
-        let equal = self.replicas.iter().filter(|replica| replica.may_lead() && self.rank(replica) == Some(highest));
+        let highest = self.highest_rank().filter(|rank| rank.is_lossless())?;
+        let equal = self.replicas.iter().filter(|replica| replica.may_lead() && replica.rank() == Some(highest));
         let first = equal.min_by_key(|replica| !replica.is_complete);
 
         // Among equal logs the last leader wins, as in Kafka. It reports while it is still fenced, so the election waits while it
         // starts. Otherwise the first broker to be unfenced would lead all partitions.
         if let Some(leader) = self.last_leader()
             && leader.is_present()
-            && self.rank(leader) == Some(highest)
+            && leader.rank() == Some(highest)
             && (leader.is_complete || first.is_none_or(|first| !first.is_complete))
         {
             return leader.is_active.then_some(leader.id);
@@ -204,49 +222,47 @@ impl<'a> Candidates<'a> {
     /// A power cut loses only the end of a log. So a witness that lacks a committed record ranks below each witness
     /// that has all of them.
     fn witnessed(&self) -> Option<&Candidate<'a>> {
-        if !self.is_settled || self.has_lost_metadata() {
+        if !self.is_settled || !self.highest_rank()?.is_lossless() {
             return None;
         }
 
         // A witness that has died since its report counts only if a present replica has its records.
         let present = || self.replicas.iter().filter(|replica| replica.is_present());
-        let mut witnesses: Vec<&Candidate<'a>> = self.replicas.iter().filter(|it| self.is_witness(it)).collect();
+        let mut witnesses: Vec<&Candidate<'a>> = self.replicas.iter().filter(|it| it.is_witness()).collect();
         witnesses.retain(|witness| present().any(|replica| replica.contains(witness)));
 
         // `max_by_key` returns the last of equal replicas, so the reversed order prefers the first.
-        let best_witness = witnesses.iter().max_by_key(|witness| self.rank(witness))?;
+        let best_witness = witnesses.iter().max_by_key(|witness| witness.rank())?;
         let containing = present().filter(|replica| replica.contains(best_witness));
-        let leader =
-            containing.rev().max_by_key(|it| (self.rank(it), self.is_witness(it), it.may_lead(), it.is_complete))?;
+        let leader = containing.rev().max_by_key(|it| (it.rank(), it.is_witness(), it.may_lead(), it.is_complete))?;
         if !leader.may_lead() {
             return None;
         }
 
-        if witnesses.iter().filter_map(|witness| witness.report).any(|report| report.trust == Trust::Synced) {
+        if witnesses.iter().any(|witness| witness.is_synced()) {
             return Some(leader);
         }
 
         // Two witnesses survive one power cut. After more power cuts, a replica that is passed over may have the only copies.
         let misses_complete_log =
-            self.replicas.iter().any(|it| it.may_have_all_committed && self.is_passed_over(it, Some(leader)));
+            self.replicas.iter().any(|it| it.may_have_all_committed && it.is_passed_over(Some(leader)));
         (witnesses.len() >= 2 && !misses_complete_log).then_some(leader)
     }
 
-    /// Whether a replica may have a better log than the elected one: it has not reported, or it reported a better log
-    /// and is absent now.
-    fn is_passed_over(&self, replica: &Candidate<'_>, witnessed: Option<&Candidate<'_>>) -> bool {
-        if replica.report.is_none() {
-            return true;
-        }
-        !replica.is_present() && witnessed.is_some_and(|leader| self.rank(replica) > self.rank(leader))
+    fn highest_rank(&self) -> Option<Rank> {
+        self.replicas.iter().filter_map(Candidate::rank).max()
     }
 
-    fn is_witness(&self, replica: &Candidate<'_>) -> bool {
-        let Some(own) = replica.report else { return false };
-        let mut reports = self.replicas.iter().filter_map(|other| other.report);
-        let is_stale =
-            reports.any(|it| it.tail.has_committed_beyond(&own.tail) || it.tail.disproves(&own.tail, own.leader_epoch));
-        replica.had_all_committed && own.loss.is_none() && own.trust >= Trust::Intact && !is_stale
+    /// Whether a replica that had all committed records has reported, and has not lost its log.
+    fn has_full_log(&self) -> bool {
+        self.replicas.iter().any(|replica| replica.had_all_committed && replica.has_kept_its_log())
+    }
+
+    /// Whether no report suggests that this replica has lost committed records. A log that is behind another one may
+    /// have lost them in a power cut, unless it is synced.
+    fn is_unsuspected(&self, replica: &Candidate<'_>) -> bool {
+        replica.report.is_none()
+            || (replica.is_witness() && (replica.is_synced() || replica.rank() == self.highest_rank()))
     }
 
     fn has_lost_metadata(&self) -> bool {
@@ -260,24 +276,9 @@ impl<'a> Candidates<'a> {
         // `max_by_key` returns the last of equal replicas, so the reversed order prefers the first.
         let best = available.rev().max_by_key(|replica| {
             let is_silent_last_leader = replica.report.is_none() && Some(replica.id) == self.last_leader;
-            (!replica.has_lost_all(), is_silent_last_leader, self.rank(replica), replica.is_complete)
+            (!replica.has_lost_all(), is_silent_last_leader, replica.rank(), replica.is_complete)
         });
         best.map(|replica| replica.id)
-    }
-
-    /// Ranks a replica's reported log. The last leader had all committed records. So a log that diverges from the last
-    /// leader's log has no committed record beyond that point, even if it has records of a later epoch: a leader also
-    /// commits the records of earlier epochs.
-    fn rank(&self, replica: &Candidate<'_>) -> Option<Rank> {
-        let LogReport { tail, loss, .. } = replica.report?;
-        let of_last_leader = self.last_leader().and_then(|leader| leader.report);
-        let contains_committed = of_last_leader.is_none_or(|report| tail.contains(&report.tail));
-        Some(Rank {
-            contains_committed,
-            last_epoch: tail.last_epoch(),
-            end_offset: tail.end_offset(),
-            has_no_loss: loss.is_none(),
-        })
     }
 
     /// The last known leader, unless it has lost records, or the metadata that names it may be older than the logs.
@@ -294,12 +295,23 @@ fn is_left_by_kafka(image: &MetadataImage, id: i32) -> bool {
     image.brokers.get(id).is_some_and(|broker| image.is_left_by_kafka(broker))
 }
 
-/// Whether the reports show that `leader` has returned with an older copy of the log with which it led in `leader_epoch`.
-fn has_older_copy(replicas: &[Candidate<'_>], leader: i32, leader_epoch: LeaderEpoch) -> bool {
-    let Some(of_leader) = replicas.iter().find(|replica| replica.id == leader).and_then(|replica| replica.report)
-    else {
-        return false;
-    };
-    let mut reports = replicas.iter().filter_map(|replica| replica.report);
-    reports.any(|report| report.tail.disproves(&of_leader.tail, leader_epoch))
+/// Ranks the logs of the replicas that have reported.
+fn rank_reported(replicas: &mut [Candidate<'_>], partition: &PartitionRegistration) {
+    let mut tails = Vec::new();
+    for replica in &*replicas {
+        let Some(report) = replica.report else { continue };
+        tails.push(ReplicaTail {
+            tail: report.tail.clone(),
+            loss: report.loss,
+            had_all_committed: replica.had_all_committed,
+            // The leader epoch rose by one when the partition lost its leader.
+            led_in: (partition.last_known_leader() == Some(replica.id)).then(|| partition.leader_epoch - 1),
+            given_up_in: partition.given_up_in(replica.id),
+        });
+    }
+
+    let reported = replicas.iter_mut().filter(|replica| replica.report.is_some());
+    for (replica, ranked) in reported.zip(rank_logs(&tails)) {
+        replica.ranked = Some(ranked);
+    }
 }

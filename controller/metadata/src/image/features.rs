@@ -120,6 +120,11 @@ impl FeaturesImage {
         self.has(10)
     }
 
+    /// Whether every broker serves the request TransactionFates.
+    pub fn serves_transaction_fates(&self) -> bool {
+        self.has(10)
+    }
+
     /// Whether eligible leader replicas are kept (KIP-966).
     pub fn elr_enabled(&self) -> bool {
         self.level(ELIGIBLE_LEADER_REPLICAS_VERSION) >= 1

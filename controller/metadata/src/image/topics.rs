@@ -54,7 +54,8 @@ pub struct PartitionRegistration {
     pub elr: Vec<i32>,
     /// The last known leader, and then the replicas that an election must remember although they are neither in sync nor eligible:
     ///
-    /// * those that had all committed records, but have crashed or lost their logs;
+    /// * those that had all committed records, but have crashed or lost their logs, or were not chosen in an election by
+    ///   logs. They stay until the ISR is large enough to commit records without them;
     /// * those that a reassignment is adding, and that have been in sync.
     ///
     /// It is empty while there is a leader and no such replica. Kafka has only [the leader](Self::last_known_leader) here.
@@ -102,6 +103,29 @@ impl PartitionRegistration {
     /// Whether an election must consider the records of this replica: it is in the ISR, the ELR or the last known ELR.
     pub fn counts_on(&self, replica: i32) -> bool {
         [&self.isr, &self.elr, &self.last_known_elr].into_iter().any(|replicas| replicas.contains(&replica))
+    }
+
+    /// Whether this replica was in sync or eligible when the last record was committed.
+    pub fn had_all_committed(&self, replica: i32) -> bool {
+        // A replica that is being added stays in the last known ELR even if it left the ISR long ago.
+        self.last_known_leader() == Some(replica)
+            || (self.counts_on(replica) && !self.adding_replicas.contains(&replica))
+    }
+
+    /// The leader epoch of the last election that may have given up committed records; -1 without one.
+    pub fn lossy_election_epoch(&self) -> i32 {
+        self.integrity.lossy_election_epoch.unwrap_or(-1)
+    }
+
+    /// The leader epoch of an unclean election or a declared loss that may have given up committed records of this
+    /// replica. A newcomer may have its log from an earlier assignment.
+    pub fn given_up_in(&self, replica: i32) -> Option<i32> {
+        let integrity = &self.integrity;
+        if integrity.passed_over.contains(&replica) || self.is_newcomer(replica) {
+            integrity.lossy_election_epoch.max(integrity.loss_epoch)
+        } else {
+            None
+        }
     }
 
     /// Whether this replica is in sync or eligible, so that a clean election may choose it.

@@ -145,11 +145,13 @@ fn a_crashed_replica_is_remembered_while_no_record_can_be_committed_without_it()
 }
 
 #[test]
-fn an_election_by_logs_forgets_the_replicas_that_were_eligible() {
-    let mut outage = Outage::with_broker_3_behind(&[], Outage::restart);
-    assert_eq!(outage.partition().last_known_elr, [2, 1]);
-    assert_eq!([1, 2].map(|id| outage.report(id, WHOLE)), [NO_LEADER, 2]);
-    assert_eq!(outage.partition().last_known_elr, [0; 0]);
+fn an_election_by_logs_forgets_a_replica_that_may_have_lost_records() {
+    for (log, remembered) in [(WHOLE, &[2, 1][..]), (BEHIND, &[])] {
+        let mut outage = Outage::with_broker_3_behind(&[], Outage::restart);
+        assert_eq!(outage.partition().last_known_elr, [2, 1]);
+        assert_eq!([outage.report(1, log), outage.report(2, WHOLE)], [NO_LEADER, 2]);
+        assert_eq!(outage.partition().last_known_elr, remembered);
+    }
 }
 
 /// The only replica was killed while a broker that was down was being added, and the partition stayed without a leader.

@@ -135,7 +135,7 @@ fn a_planned_election_elects_only_its_leader_and_only_in_its_epoch() {
     for (leader_epoch, leader, expected) in
         [(epoch - 1, 1, NO_LEADER), (epoch, 3, NO_LEADER), (epoch, 4, NO_LEADER), (epoch, 2, 2)]
     {
-        let (version, request) = PlannedElection { leader_epoch, leader }.request("t", 0, 1);
+        let (version, request) = PlannedElection { leader_epoch, leader, without: vec![3] }.request("t", 0, 1);
         outage.0.run(Operation::ElectLeaders { version, request });
         assert_eq!(outage.leader(), expected, "broker {leader} in the epoch {leader_epoch}");
     }

@@ -212,7 +212,7 @@ fn a_reported_loss_is_recorded_once_and_begins_a_leader_epoch() {
         let loss_epoch = Some(epoch + 1);
         assert_eq!(
             partition.integrity,
-            PartitionIntegrity { incomplete: vec![], passed_over: vec![3], lost: 10..20, loss_epoch }
+            PartitionIntegrity { passed_over: vec![3], lost: 10..20, loss_epoch, ..PartitionIntegrity::default() }
         );
 
         outage.report_integrity(1, false, 30..40);

@@ -33,6 +33,8 @@ mod mirrors;
 #[cfg(test)]
 mod older_levels;
 #[cfg(test)]
+mod planned_elections;
+#[cfg(test)]
 mod properties;
 #[cfg(test)]
 mod reassignments;
@@ -44,6 +46,8 @@ mod recovery;
 mod replicas;
 #[cfg(test)]
 mod restores;
+#[cfg(test)]
+mod second_outage;
 #[cfg(test)]
 mod security;
 #[cfg(test)]

@@ -122,6 +122,14 @@ fn an_outdated_last_known_leader_does_not_beat_a_longer_log() {
     }
 }
 
+/// Broker 3 had led long ago, and was out of sync. It counted as a witness when broker 1 died.
+#[test]
+fn an_outdated_last_known_leader_is_no_witness() {
+    let mut outage = Outage::with_replicas(&[1, 2, 3], WITHOUT_ELR).leave(1, &[1], &[], &[3]);
+    outage.restart(3);
+    assert_eq!([1, 2].map(|it| outage.report_at(SESSION * it, &[log(3, 10, Synced)], None)), [NO_LEADER; 2]);
+}
+
 /// Level 0 did not remember whether such a replica has been in sync. Its broker quarantines the records that the leader lacks.
 #[test]
 fn an_absent_replica_that_is_being_added_is_passed_over() {

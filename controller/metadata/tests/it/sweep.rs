@@ -3,6 +3,8 @@
 //! The election must choose a leader if a running replica provably has all committed records, and must never choose one that lacks
 //! records which another replica has. The simulator of nodes runs the same cases with logs, repairs and an operator.
 
+mod histories;
+
 use milena_metadata::Operation;
 use milena_metadata::image::ELIGIBLE_LEADER_REPLICAS_VERSION;
 use milena_metadata::log_report::{LogTail, Loss, Trust};
@@ -139,15 +141,12 @@ impl Case {
 fn a_provably_complete_replica_is_elected_and_no_election_loses_records() {
     for features_off in [&[][..], &[ELIGIBLE_LEADER_REPLICAS_VERSION]] {
         for min_in_sync in ["1", "2"] {
-            let outage = || {
-                let mut outage = Outage::with_replicas(&[1, 2, 3], features_off);
-                outage.set("min.insync.replicas", min_in_sync);
-                outage.0.run(Operation::FenceBrokers((1..=3).map(|id| (id, outage.epoch(id))).collect()));
-                outage
-            };
+            let mut outage = Outage::with_replicas(&[1, 2, 3], features_off);
+            outage.set("min.insync.replicas", min_in_sync);
+            outage.0.run(Operation::FenceBrokers((1..=3).map(|id| (id, outage.epoch(id))).collect()));
             for states in all_states() {
-                Case { states, is_synced: false }.run(outage());
-                Case { states, is_synced: true }.run(outage());
+                Case { states, is_synced: false }.run(Outage(outage.0.clone()));
+                Case { states, is_synced: true }.run(Outage(outage.0.clone()));
             }
         }
     }
