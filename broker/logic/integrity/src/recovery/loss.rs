@@ -3,14 +3,19 @@
 //! The committed records are a prefix of one history. So the higher the first lost offset of a recovery option, the
 //! more likely it loses no committed record.
 
+#[cfg(test)]
+mod tests;
+
 use std::cmp::Reverse;
 use std::fmt;
 use std::ops::Range;
 
+use milena_metadata::ranking::{RankedLog, ReplicaTail, rank_logs};
 use milena_protocol::Offset;
 use serde::{Deserialize, Serialize};
 
-use super::replicas::{PartitionState, ReplicaLog};
+use super::replicas::{PartitionState, Replica, ReplicaLog};
+use crate::state::Integrity;
 
 /// Maximum ranges of offsets in a message.
 const RANGES_MAX: usize = 10;
@@ -18,18 +23,24 @@ const RANGES_MAX: usize = 10;
 /// The offsets that a recovery option gives up. Their records are quarantined.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
-    /// Offsets below a known high watermark.
+    /// Offsets below a known high watermark. Deleted offsets count if the end offset falls below them.
     pub committed: Vec<Range<Offset>>,
     /// Offsets above every known high watermark. They may be committed too, because a stored high watermark lags.
     pub unconfirmed: Vec<Range<Offset>>,
     /// Whether there may be more committed records than the readable replicas have.
     pub is_unknown: bool,
+    /// Offsets that another replica has deleted, and that become readable again.
+    #[serde(default)]
+    pub undeleted: Vec<Range<Offset>>,
+    /// Whether each log lacks committed records of another one, so that no election chooses by itself.
+    #[serde(default)]
+    pub has_conflict: bool,
 }
 
 impl Loss {
-    /// Whether no committed record is lost.
+    /// Whether no committed record is lost, and no deleted record returns.
     pub fn is_nothing(&self) -> bool {
-        self.offsets().next().is_none() && !self.is_unknown
+        self.offsets().next().is_none() && !self.is_unknown && self.undeleted.is_empty() && !self.has_conflict
     }
 
     /// All offsets that are known to be given up.
@@ -40,8 +51,10 @@ impl Loss {
     /// Whether an operator who has accepted this loss has accepted `other`, too.
     pub fn covers(&self, other: &Loss) -> bool {
         let own = merged(self.offsets().cloned().collect());
-        let is_covered = |it: &Range<Offset>| own.iter().any(|own| own.start <= it.start && it.end <= own.end);
-        other.offsets().all(is_covered) && (self.is_unknown || !other.is_unknown)
+        other.offsets().all(|it| is_within(it, &own))
+            && other.undeleted.iter().all(|it| is_within(it, &self.undeleted))
+            && (self.is_unknown || !other.is_unknown)
+            && (self.has_conflict || !other.has_conflict)
     }
 }
 
@@ -49,12 +62,18 @@ impl Loss {
 impl fmt::Display for Loss {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts = Vec::new();
+        if self.has_conflict {
+            parts.push("chooses between logs that each have committed records which the other lacks".to_owned());
+        }
         if !self.committed.is_empty() {
             parts.push(format!("gives up the committed offsets {}", list_offsets(&self.committed)));
         }
         if !self.unconfirmed.is_empty() {
             let offsets = list_offsets(&self.unconfirmed);
             parts.push(format!("gives up the offsets {offsets}, which are not known to be committed"));
+        }
+        if !self.undeleted.is_empty() {
+            parts.push(format!("makes the deleted offsets {} readable again", list_offsets(&self.undeleted)));
         }
         if self.is_unknown {
             parts.push("may lose an unknown number of records that no running replica has".to_owned());
@@ -85,6 +104,8 @@ pub(super) struct Cost {
     pub(super) committed: Offset,
     /// The first offset of the history that is lost; `Offset::MAX` if none is.
     pub(super) first_lost: Reverse<Offset>,
+    /// How many deleted offsets become readable again.
+    undeleted: Offset,
 }
 
 /// The history that the committed records belong to.
@@ -96,60 +117,83 @@ pub(super) struct History<'a> {
     committed_end: Offset,
     /// A log that provably has all committed records.
     witness: Option<&'a ReplicaLog>,
+    /// The logs that no unclean election and no declared loss has given up.
+    current: Vec<&'a ReplicaLog>,
+    /// Whether each log lacks committed records of another one.
+    has_conflict: bool,
 }
 
 impl<'a> History<'a> {
     /// Returns `None` if no log was read.
     pub(super) fn of(state: &'a PartitionState) -> Option<Self> {
+        // The ranking is the controller's, but here it includes the offline logs.
         let logs = || state.logs().map(|(_, log)| log);
-        let of_leader = state.leader.and_then(|id| state.log_of(id));
-        let longest = of_leader.or_else(|| Self::best_log(state))?;
+        let tails: Vec<ReplicaTail> = state.logs().map(|(replica, log)| replica_tail(state, replica, log)).collect();
+        let ranked: Vec<(&ReplicaLog, RankedLog)> = logs().zip(rank_logs(&tails)).collect();
+
+        // `max_by_key` returns the last of equal logs, so the reversed order prefers the first.
+        let (best_log, best) = ranked.iter().copied().rev().max_by_key(|(_, it)| it.rank)?;
+        let longest = state.leader.and_then(|id| state.log_of(id)).unwrap_or(best_log);
         let committed_end = logs().map(|log| log.high_watermark.min(log.shared_end(longest))).max()?;
 
         // The end of an offline log may be among its corrupt batches.
-        let is_witness = |log: &&ReplicaLog| log.is_synced && log.is_online && log.shared_end(longest) >= committed_end;
-        let witness = state.trusted_logs().map(|(_, log)| log).filter(is_witness).max_by_key(|log| log.offsets.end);
-        Some(Self { state, longest, committed_end, witness })
-    }
-
-    /// Ranks the logs as the controller does, but includes the offline ones.
-    fn best_log(state: &PartitionState) -> Option<&ReplicaLog> {
-        let of_last_leader = Self::log_of_last_leader(state);
-        let contains_it = |log: &ReplicaLog| of_last_leader.is_none_or(|it| log.shared_end(it) == it.offsets.end);
-        state.logs().map(|(_, log)| log).rev().max_by_key(|log| (contains_it(log), log.last_epoch(), log.offsets.end))
-    }
-
-    /// The last leader had all committed records, unless another log shows that its disk is an older copy.
-    fn log_of_last_leader(state: &PartitionState) -> Option<&ReplicaLog> {
-        let (_, of_leader) = state.trusted_logs().find(|(replica, _)| Some(replica.id) == state.last_leader)?;
-        let disproves = |log: &ReplicaLog| {
-            let shared_end = log.shared_end(of_leader);
-            let has_diverged = shared_end < log.offsets.end.min(of_leader.offsets.end);
-            has_diverged && (log.high_watermark > shared_end || log.last_epoch() >= Some(state.leader_epoch - 1))
+        let is_witness = |log: &&ReplicaLog| {
+            log.is_synced && log.is_online && log.stale.is_none() && log.shared_end(longest) >= committed_end
         };
-        if state.logs().any(|(_, log)| disproves(log)) { None } else { Some(of_leader) }
+        let trusted = ranked.iter().filter(|(_, it)| it.is_trusted).map(|(log, _)| *log);
+        let witness = trusted.filter(is_witness).max_by_key(|log| log.offsets.end);
+
+        let current = ranked.iter().filter(|(_, it)| !it.is_given_up).map(|(log, _)| *log).collect();
+        let has_conflict = state.leader.is_none() && !best.rank.is_lossless();
+        Some(Self { state, longest, committed_end, witness, current, has_conflict })
     }
 
     /// Returns the loss if the partition continues with the log `kept`, without its offsets `given_up`.
     pub(super) fn loss(&self, kept: &ReplicaLog, given_up: &[Range<Offset>]) -> (Loss, Cost) {
-        let tail = |log: &ReplicaLog| kept.shared_end(log).max(log.offsets.start)..log.offsets.end;
+        // A leader whose log ends below the tiered records continues after them.
+        let kept_end = |log: &ReplicaLog| kept.shared_end(log).max(self.state.tiered.end);
         let mut of_history = given_up.to_vec();
-        let mut all = given_up.to_vec();
-        let has_all_committed = self.witness.is_some_and(|it| tail(it).is_empty());
+        let mut all = Vec::new();
+        let has_all_committed = self.witness.is_some_and(|it| kept_end(it) >= it.offsets.end);
         if !has_all_committed {
-            of_history.push(kept.shared_end(self.longest)..self.longest.offsets.end);
-            all.extend(self.state.logs().map(|(_, log)| tail(log)));
+            of_history.push(kept_end(self.longest)..self.longest.offsets.end);
+            all.extend(self.state.logs().map(|(_, log)| kept_end(log).max(log.offsets.start)..log.offsets.end));
+        }
+        let of_history = merged(of_history);
+        all.extend_from_slice(&of_history);
+
+        let mut committed: Vec<_> = of_history.iter().map(|it| it.start..it.end.min(self.committed_end)).collect();
+        if self.has_conflict {
+            committed.extend(self.current.iter().map(|log| kept_end(log)..log.high_watermark.min(log.offsets.end)));
+        }
+        let committed = merged(committed);
+        let undeleted = self.undeleted(kept);
+
+        let cost = Cost {
+            committed: count(&committed),
+            first_lost: Reverse(of_history.first().map_or(Offset::MAX, |it| it.start)),
+            undeleted: count(&undeleted),
+        };
+        let unconfirmed = merged(all).into_iter().flat_map(|it| without(it, &committed)).collect();
+        let is_unknown = self.may_lack_records();
+        (Loss { committed, unconfirmed, is_unknown, undeleted, has_conflict: self.has_conflict }, cost)
+    }
+
+    /// The offsets of `kept` that another replica has deleted. A leader's records are readable already.
+    fn undeleted(&self, kept: &ReplicaLog) -> Vec<Range<Offset>> {
+        if self.state.leader.is_some() {
+            return Vec::new();
         }
 
-        let of_history = merged(of_history);
-        let committed = merged(of_history.iter().map(|it| it.start..it.end.min(self.committed_end)).collect());
-        let cost = Cost {
-            committed: committed.iter().map(|it| it.end - it.start).sum(),
-            first_lost: Reverse(of_history.first().map_or(Offset::MAX, |it| it.start)),
+        // A log start does not show a deletion if a replica has lost the segments just below it.
+        let deleted_end = |start: Offset| {
+            let lost =
+                self.state.logs().map(|(_, log)| &log.lost_head).filter(|lost| lost.contains(&start.saturating_sub(1)));
+            lost.map(|lost| lost.start).fold(start, Offset::min)
         };
-
-        let unconfirmed = merged(all).into_iter().flat_map(|it| without(it, &committed)).collect();
-        (Loss { committed, unconfirmed, is_unknown: self.may_lack_records() }, cost)
+        let end = self.current.iter().map(|log| deleted_end(log.offsets.start)).fold(0, Offset::max);
+        let undeleted = kept.offsets.start..end.min(kept.offsets.end);
+        if undeleted.is_empty() { Vec::new() } else { vec![undeleted] }
     }
 
     /// Whether committed records may be missing from all logs that were read.
@@ -159,6 +203,26 @@ impl<'a> History<'a> {
         }
         self.state.trusted_logs().next().is_none() || !self.state.absent().is_empty()
     }
+}
+
+/// Describes a replica for the ranking.
+fn replica_tail(state: &PartitionState, replica: &Replica, log: &ReplicaLog) -> ReplicaTail {
+    ReplicaTail {
+        tail: log.tail(),
+        loss: Integrity { stale: log.stale, ..Integrity::default() }.loss(),
+        had_all_committed: replica.had_all_committed,
+        // The leader epoch rose by one when the partition lost its leader.
+        led_in: (state.last_leader == Some(replica.id)).then(|| state.leader_epoch - 1),
+        given_up_in: replica.given_up_in,
+    }
+}
+
+fn count(ranges: &[Range<Offset>]) -> Offset {
+    ranges.iter().map(|it| it.end - it.start).sum()
+}
+
+fn is_within(range: &Range<Offset>, ranges: &[Range<Offset>]) -> bool {
+    ranges.iter().any(|it| it.start <= range.start && range.end <= it.end)
 }
 
 /// Sorts the ranges, and joins those that touch.
