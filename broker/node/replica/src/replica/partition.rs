@@ -9,6 +9,7 @@ mod appending;
 mod failing;
 mod following;
 mod gap;
+mod inherited;
 mod invariants;
 mod leading;
 mod log_dir;
@@ -92,6 +93,7 @@ pub struct Partition {
     /// Locked after the core.
     pending: Mutex<Pending>,
     mirrored: Mutex<Mirrored>,
+    inherited: Mutex<milena_partition_core::InheritedTransactions>,
     checks: Pace,
     writes: Pace,
     searches: Pace,
@@ -140,6 +142,7 @@ impl Partition {
             metadata_offset: AtomicI64::new(-1),
             pending: Mutex::default(),
             mirrored: Mutex::default(),
+            inherited: Mutex::default(),
             checks: Pace::default(),
             writes: Pace::default(),
             searches: Pace::default(),
@@ -378,6 +381,10 @@ impl Partition {
             return self.fail_log_dir(&format_args!("a write to {} failed", self.topic_partition));
         }
 
+        // A truncation or a quarantine removes the synced marker, and an idle partition would never write it again.
+        if self.is_marked_synced.load(Ordering::Relaxed) && !log.is_marked_synced() {
+            self.request_synced_mark(log);
+        }
         self.is_marked_synced.store(log.is_marked_synced(), Ordering::Relaxed);
         if self.repair_state.has_lost_head.load(Ordering::Relaxed) && !self.is_retired() {
             self.note_lost_head();
