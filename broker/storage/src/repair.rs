@@ -27,16 +27,15 @@ use crate::leader_epochs::LeaderEpochs;
 use crate::replay::end_txn_of;
 use crate::scan::BatchScan;
 use crate::segment::{INDEX, LOG, SNAPSHOT, SWAP, TIME_INDEX, TRANSACTION_INDEX, parse_offset};
-use crate::{snapshot, transaction_index};
+use crate::{offset_index, snapshot, transaction_index};
 use markers::{Markers, Restored};
-use runs::{Run, sound_runs};
-pub(crate) use runs::{next_candidate, sound_ranges};
+pub(crate) use runs::{Run, SEGMENT_OFFSETS_MAX, Scanner, sound_ranges};
 
 const CORRUPT_BYTES_SUFFIX: &str = ".damaged";
 /// A startup removes a file with this suffix.
 const UNFINISHED: &str = ".log.tmp";
-/// The offsets of a segment fit into 31 bits after its base offset.
-const SEGMENT_OFFSETS_MAX: Offset = 1 << 31;
+/// The `.index` of a segment that is being replaced. A startup removes it, too.
+pub(crate) const OLD_INDEX: &str = ".old-index.tmp";
 
 /// A log that is not open.
 #[derive(Clone, Debug)]
@@ -123,19 +122,29 @@ impl CorruptLog {
         let path = self.path(base_offset, LOG);
         let limit = next_base.unwrap_or(Offset::MAX).min(base_offset.saturating_add(SEGMENT_OFFSETS_MAX));
         let end_offset = next_base.unwrap_or(self.known_end_offset).min(limit);
-        let read = || {
+        let index = self.read_index(base_offset);
+        let read = || -> io::Result<_> {
             let file = self.disk.open(&path, Open::Read)?;
-            let len = file.len()?;
-            Ok((len, sound_runs(&*file, len, base_offset..limit, end_offset, self.is_compacted)?))
+            let size = file.len()?;
+            let scanner = Scanner {
+                file: &*file,
+                size,
+                offsets: base_offset..limit,
+                end_offset: Some(end_offset),
+                index: &index,
+                may_have_holes: self.is_compacted,
+                splits_at_gaps: !self.is_compacted,
+            };
+            Ok((size, scanner.runs(0..size, &mut |_| true)?.expect("the pace stops no scan")))
         };
         let (len, runs) = read().map_err(DiskError::new("read", &path))?;
 
         let mut losses = Vec::new();
         let (mut position, mut offset) = (0, base_offset);
-        let end = Run { bytes: len..len, offsets: end_offset..end_offset, batches: 0, begins_with_old_message: false };
+        let end = Run::empty(len, end_offset);
         for run in runs.iter().chain([&end]) {
             let (bytes, offsets) = (position..run.bytes.start, offset..run.offsets.start.max(offset));
-            let must_be_whole = (next_base.is_none() || lacks_next) && run.batches == 0;
+            let must_be_whole = (next_base.is_none() || lacks_next) && run.bytes.is_empty();
             let may_be_hole = run.begins_with_old_message || (self.is_compacted && !must_be_whole);
             if !bytes.is_empty() || !(offsets.is_empty() || may_be_hole) {
                 losses.push(Loss { path: path.clone(), bytes, offsets, stays_hole: run.begins_with_old_message });
@@ -143,6 +152,14 @@ impl CorruptLog {
             (position, offset) = (run.bytes.end, run.offsets.end);
         }
         Ok(Inspected { base_offset, len, runs, losses })
+    }
+
+    /// The valid entries of a segment's `.index`; none if it cannot be read.
+    fn read_index(&self, base_offset: Offset) -> Vec<u8> {
+        let read = |suffix| self.disk.read(&self.path(base_offset, suffix));
+        let mut index = read(INDEX).or_else(|_| read(OLD_INDEX)).unwrap_or_default();
+        index.truncate(offset_index::valid_entries(&index) * offset_index::ENTRY_BYTES);
+        index
     }
 
     fn restore_markers(&self, listing: &[DirEntry], segments: &[Inspected]) -> Result<Restored, StorageError> {
@@ -227,9 +244,10 @@ impl Repair {
         new.sync_data()?;
         removed.sync_data()?;
 
-        // The old indexes must never be used with the new segment. Startup rebuilds missing indexes.
-        for suffix in [INDEX, TIME_INDEX] {
-            match disk.remove_file(&path(suffix)) {
+        // The old indexes must never be used with the new segment. Startup rebuilds missing indexes. But after a crash,
+        // another repair needs the old `.index` to trust the same batches.
+        for outcome in [disk.rename(&path(INDEX), &path(OLD_INDEX)), disk.remove_file(&path(TIME_INDEX))] {
+            match outcome {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
             }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
-use milena_protocol::record_batch::{BatchHeader, batches};
+use milena_protocol::record_batch::{BatchHeader, batches, set_base_offset};
 use milena_protocol::records::BatchBuilder;
 use milena_protocol::types::Offset;
 use milena_storage::disk::{Crash, Fault};
@@ -249,6 +249,73 @@ fn a_power_cut_at_any_step_of_a_repair_loses_nothing_more() {
             disk.clear_faults();
             written.check(&disk, lost.clone(), &format!("after {after}, seed {seed}"));
         }
+        if is_done {
+            break;
+        }
+    }
+}
+
+/// The search after a corrupt length found a batch inside a value, and consumers got its record.
+#[test]
+fn a_batch_inside_a_value_does_not_enter_the_repaired_log() {
+    let mut inner = batch(NOW, &["forged"]);
+    set_base_offset(&mut inner, 2);
+    let mut outer = BatchBuilder::new();
+    outer.append(NOW, None, Some(b"outer"), []);
+    outer.append(NOW, None, Some(&inner), []);
+    let disk = SimDisk::new(1);
+    let mut log = opener(&disk).open();
+    for batch in [batch(NOW, &["first"]), outer.build().unwrap(), batch(NOW, &["last"])] {
+        append_batch(&mut log, batch).unwrap();
+    }
+    log.close(NOW).unwrap();
+
+    let dir = opener(&disk).dir;
+    let path = dir.join("00000000000000000000.log");
+    let mut bytes = disk.bytes(&path).unwrap();
+    bytes[batch(NOW, &["first"]).len() + 8] ^= 1;
+    disk.set_bytes(&path, &bytes);
+    let log = CorruptLog { disk: Arc::new(disk.clone()), dir, known_end_offset: 4, is_compacted: false };
+    log.inspect().unwrap().apply().unwrap();
+    assert_eq!(values(&opener(&disk).open()), [(0, "first".to_owned()), (3, "last".to_owned())]);
+}
+
+/// Nothing shows which of the two offsets is wrong. The repair kept the first batch, at an offset that it never had.
+#[test]
+fn a_compacted_log_keeps_neither_of_two_unconfirmed_batches_that_overlap() {
+    let disk = SimDisk::new(1);
+    let mut log = opener(&disk).open();
+    for offset in [0, 4, 6, 9] {
+        let mut batch = batch(NOW, &["value"]);
+        set_base_offset(&mut batch, offset);
+        log.append_as_follower(&batch, NOW).unwrap();
+    }
+    log.close(NOW).unwrap();
+
+    let dir = opener(&disk).dir;
+    let path = dir.join("00000000000000000000.log");
+    let mut bytes = disk.bytes(&path).unwrap();
+    bytes[batch(NOW, &["value"]).len() + 7] ^= 2;
+    disk.set_bytes(&path, &bytes);
+    let repair = CorruptLog { disk: Arc::new(disk), dir, known_end_offset: 10, is_compacted: true }.inspect().unwrap();
+    assert_eq!(repair.losses().map(|loss| (loss.offsets.start, loss.offsets.end)).collect::<Vec<_>>(), [(1, 9)]);
+}
+
+/// Only the index shows that the batches between two zeroed ones are not part of a value.
+#[test]
+fn a_power_cut_keeps_the_index_for_the_next_repair() {
+    let written = write("p p p p p");
+    let corrupt = written.without(&[written.batches[0].clone(), written.batches[3].clone()]);
+    let mut expected = written.values.clone();
+    expected.retain(|(offset, _)| ![0, 1, 6, 7].contains(offset));
+    for after in 0.. {
+        let disk = corrupt.fork();
+        disk.fail_after(after, Fault::Stop);
+        let is_done = written.inspect(&disk).apply().is_ok();
+        disk.crash(Crash::Power(after));
+        disk.clear_faults();
+        written.inspect(&disk).apply().unwrap();
+        assert_eq!(values(&opener(&disk).open()), expected, "after {after}");
         if is_done {
             break;
         }

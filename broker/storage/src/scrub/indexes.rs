@@ -41,11 +41,6 @@ impl Indexes {
         Ok(Indexes { base_offset: segment.base_offset(), offsets, times, flaw })
     }
 
-    /// Whether `.index` names the batch at this position.
-    pub(super) fn names(&self, position: u64, header: &BatchHeader) -> bool {
-        offset_index::first_from(&self.offsets, position).is_some_and(|entry| self.fits(entry, position, header))
-    }
-
     /// A follower of Kafka indexes several batches at once, with the position of the first and the offset of the last.
     fn fits(&self, entry: OffsetIndexEntry, position: u64, header: &BatchHeader) -> bool {
         u64::from(entry.position) == position && header.base_offset <= self.offset(entry.relative_offset)

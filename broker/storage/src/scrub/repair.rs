@@ -22,13 +22,13 @@ use milena_protocol::types::{NO_LEADER_EPOCH, Offset, Timestamp, TopicPartition}
 
 use super::error::ScrubError;
 use super::source::{Piece, Wanted};
-use super::survey::{Run, Survey};
+use super::survey::Survey;
 use crate::compaction::Pace;
 use crate::disk::{DiskFile as _, PIECE_BYTES};
 use crate::error::DiskError;
 use crate::log_config::LogConfig;
 use crate::quarantine::{Content, Quarantine};
-use crate::repair::empty_batch;
+use crate::repair::{Run, empty_batch};
 use crate::scan::headers;
 use crate::segment::{Segment, SegmentFiles, WIDE_GAP};
 use crate::validate::check_replicated;
@@ -385,7 +385,7 @@ impl Aim {
 /// `torn_from`, no batch is kept or requested.
 fn steps(survey: &Survey, runs: Vec<Run>, torn_from: Offset) -> (VecDeque<Step>, Vec<Range<u64>>) {
     let (mut steps, mut bad_bytes) = (VecDeque::new(), Vec::new());
-    let mut last = Run { bytes: 0..0, offsets: survey.offsets.start..survey.offsets.start };
+    let mut last = Run::empty(0, survey.offsets.start);
     for run in runs {
         let (bytes, offsets) = (last.bytes.end..run.bytes.start, last.offsets.end..run.offsets.start);
         if !bytes.is_empty() {

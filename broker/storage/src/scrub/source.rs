@@ -10,13 +10,13 @@ use milena_protocol::types::{LeaderEpoch, NO_LEADER_EPOCH, Offset};
 use serde::{Deserialize, Serialize};
 
 use super::error::ScrubError;
-use super::survey::{Run, Survey};
+use super::survey::Survey;
 use crate::checkpoint::LEADER_EPOCH_CHECKPOINT;
 use crate::compaction::Pace;
 use crate::disk::{DiskFile as _, Open};
 use crate::error::DiskError;
 use crate::offset_index;
-use crate::repair::append_range;
+use crate::repair::{OLD_INDEX, Run, append_range};
 use crate::segment::{INDEX, LOG, SNAPSHOT, TIME_INDEX, TRANSACTION_INDEX};
 use crate::view::LogReader;
 
@@ -166,6 +166,9 @@ impl LogReader {
             let is_missing = len == 0 && old.size > 0 && index > 0 && !view.is_active(index);
             let new = create(segment.base_offset(), if is_missing { INDEX } else { LOG })?;
             append_range(&old.file, 0..len, &*new).map_err(DiskError::new("write", dir))?;
+            // The index may be wrong, so only the search for valid batches gets it.
+            let old_index = create(segment.base_offset(), OLD_INDEX)?;
+            old_index.write_all_at(&old.indexes.offsets, 0).map_err(DiskError::new("write", dir))?;
             if !pace(len as usize) {
                 return Err(ScrubError::Stopped);
             }
@@ -184,7 +187,7 @@ impl Survey {
             let part = position..self.size.min(position + bytes);
             let mut runs = self.runs(part.clone(), pace)?;
             if self.size == 0 {
-                runs.push(Run { bytes: 0..0, offsets: self.offsets.start..self.offsets.start });
+                runs.push(Run::empty(0, self.offsets.start));
             }
             match runs.into_iter().find(|run| run.offsets.end > offset || self.ends_with(run)) {
                 Some(run) if run.offsets.start <= offset || run.bytes.start == 0 => return Ok(Some(run)),
