@@ -147,6 +147,10 @@ impl Integrity {
             "a log that is still stale loses its reason {:?}",
             before.stale
         );
+        invariant!(
+            !before.has_outdated_high_watermark() || self.stale != Some(Stale::OlderMetadata),
+            "a log on a returned disk loses its reason, so that a truncation would not be quarantined"
+        );
         Ok(())
     }
 
@@ -260,6 +264,7 @@ pub(crate) mod tests {
         let different = |it| Integrity { difference: Some(it), ..Integrity::default() };
         for (strong, weak) in [
             (stale(Stale::ReturnedDisk), stale(Stale::Unconfirmed)),
+            (stale(Stale::ReturnedDisk), stale(Stale::OlderMetadata)),
             (stale(Stale::CopiedAgain), stale(Stale::Unconfirmed)),
             (different(Difference::Diverged), different(Difference::Undecided)),
         ] {

@@ -21,7 +21,10 @@ impl Replicas {
     /// the marks were stored for the next startup.
     pub fn doubt_all_logs(&self) -> bool {
         for partition in self.all() {
-            if self.registration(&partition).is_some_and(|registration| registration.replicas.len() > 1) {
+            // A returned disk keeps its mark: an election does not trust that log either, and a truncation must still
+            // quarantine its records.
+            let has_returned = self.host.integrity.of(partition.id(), Integrity::has_outdated_high_watermark);
+            if !has_returned && self.registration(&partition).is_some_and(|it| it.replicas.len() > 1) {
                 self.host.set_stale(partition.id(), Some(Stale::OlderMetadata));
             }
         }
