@@ -6,7 +6,9 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::Args;
-use milena_storage::log_dir::{OffsetCheckpoint, PartitionDirKind};
+use milena_protocol::TopicIdPartition;
+use milena_replica::replica::note_removed;
+use milena_storage::log_dir::{OffsetCheckpoint, PartitionDir, PartitionDirKind};
 use milena_storage::repair::{CorruptLog, Loss};
 use milena_storage::{Descriptors, LogDir, LogDirError, OsDisk};
 
@@ -46,7 +48,7 @@ fn repair(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
     })?;
     let mut partitions = log_dir.partitions()?.into_iter();
     let partition = partitions.find(|found| found.path == dir && found.kind == PartitionDirKind::Current);
-    let partition = partition.ok_or_else(no_partition)?.topic_partition;
+    let PartitionDir { topic_partition: partition, topic_id, .. } = partition.ok_or_else(no_partition)?;
     let checkpointed = |checkpoint| log_dir.checkpointed(checkpoint, &partition);
     let known_end = checkpointed(OffsetCheckpoint::RecoveryPoint).max(checkpointed(OffsetCheckpoint::HighWatermark));
     let log = CorruptLog {
@@ -65,7 +67,8 @@ fn repair(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
     for producer_id in repair.undecided_producers() {
         say(&format!(
             "The transaction of producer {producer_id} stays open, and its commit or abort marker may be lost. After \
-             the broker has started, run kafka-transactions.sh find-hanging."
+             the broker has started, run \"milena recover-partitions\": it names the transaction if its coordinator \
+             cannot decide it."
         ));
     }
     if !arguments.yes {
@@ -77,6 +80,11 @@ fn repair(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
         return Ok(());
     }
 
+    if let Some(topic_id) = topic_id {
+        note_removed(&log_dir, TopicIdPartition::new(topic_id, partition.partition), &repair)?;
+    } else {
+        say("The directory has no topic id, so the broker will not copy the lost records from other replicas.");
+    }
     repair.apply()?;
     say(&format!("{partition} is repaired. The removed bytes are saved in the *.damaged files in its directory."));
     Ok(())

@@ -2,6 +2,7 @@
 
 mod digests;
 mod lost_head;
+mod refill;
 mod vanished;
 
 use std::collections::BTreeMap;

@@ -34,11 +34,17 @@ impl Cluster {
         });
     }
 
-    fn repair(&self, id: i32, options: &[&str]) -> (bool, String) {
+    pub(super) fn repair(&self, id: i32, options: &[&str]) -> (bool, String) {
         let mut command = support::milena();
         let Output { status, stdout, stderr } =
             command.arg("repair").arg(self.log_of(id, 0)).args(options).output().unwrap();
         (status.success(), String::from_utf8([stdout, stderr].concat()).unwrap())
+    }
+
+    pub(super) fn until_no_partition_waits(&self) {
+        until("no partition waits", || {
+            self.try_run("recover-partitions").stdout.contains("No partition is waiting").then_some(())
+        });
     }
 
     pub(super) fn values(&self) -> Vec<String> {
@@ -93,6 +99,8 @@ fn a_single_node_loses_only_the_damaged_batch() {
     cluster.stop(1);
     assert!(cluster.repair(1, &["--yes"]).0);
     cluster.launch(1);
+    cluster.until_printed(1, "The offsets 1 of t-0 stay lost");
+    cluster.until_no_partition_waits();
     cluster.produce("fourth");
     assert_eq!(cluster.values(), ["0 first", "2 third", "3 fourth"]);
 }
@@ -114,6 +122,8 @@ fn the_last_replica_in_sync_is_repaired_and_the_others_follow_it() {
     }
     assert_eq!(cluster.repair(1, &[]), (true, "t-0 has no corrupt batches.\n".to_owned()));
     cluster.launch(1);
+    cluster.until_printed(1, "The offsets 1 of t-0 stay lost");
+    cluster.until_no_partition_waits();
     cluster.until_in_sync(&[1, 2]);
     cluster.produce("fourth");
     assert_eq!(cluster.values(), ["0 first", "2 third", "3 fourth"]);

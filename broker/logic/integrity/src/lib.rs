@@ -6,6 +6,7 @@
 //! divergence  whether a compacted log must be rebuilt to follow its leader
 //! peer        how the other replicas describe their logs
 //! repair      which repair runs, from which source, and with how much disk space
+//! removed     how long a replica waits for a copy of the offsets that `milena repair` has removed
 //! recovery    the plan for a partition that waits for an operator
 //! old_log     whether the log of a replica that a reassignment has removed may be deleted
 //! ```
@@ -17,11 +18,13 @@ mod divergence;
 mod old_log;
 mod peer;
 pub mod recovery;
+mod removed;
 mod repair;
 mod state;
 
 pub use divergence::{DivergenceCheck, Judgement, LocalLog};
 pub use old_log::{Check, OldLog, needs_check};
 pub use peer::{Epochs, Peer, PeerLog};
-pub use repair::{LANES, Obstacle, Repair, Situation, check_space, lane};
+pub use removed::{Removed, WithoutCopy};
+pub use repair::{LANES, Obstacle, Repair, Situation, Source, check_space, lane};
 pub use state::{Difference, Integrity, Stale};

@@ -7,6 +7,8 @@ use milena_metadata::log_report::{Loss, Trust};
 use milena_protocol::{BrokenInvariant, Offset, invariant};
 use serde::{Deserialize, Serialize};
 
+use crate::removed::Removed;
+
 /// The known defects of a replica's log. The default has none.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -18,6 +20,8 @@ pub struct Integrity {
     pub lost_head: Range<Offset>,
     /// What is wrong with each corrupt or incomplete segment, by its base offset.
     pub corrupt: BTreeMap<Offset, String>,
+    /// The offsets that `milena repair` has removed.
+    pub removed: Removed,
     /// How the log differs from those of its peers.
     pub difference: Option<Difference>,
     /// Lost offsets that an older release has stored here. They are kept until the metadata records them.
@@ -55,7 +59,12 @@ pub enum Difference {
 impl Integrity {
     /// Whether the log lacks no committed record, as far as is known. A complete replica leads before any other.
     pub fn is_complete(&self) -> bool {
-        !self.needs_repair() && self.difference.is_none()
+        !self.lacks_records() && self.difference.is_none()
+    }
+
+    /// Whether the log lacks records that no fetch brings back.
+    pub fn lacks_records(&self) -> bool {
+        self.needs_repair() || self.removed.is_pending()
     }
 
     /// Whether the replica has its own evidence that its log must change.
@@ -121,6 +130,7 @@ impl Integrity {
         let kept = kept.into_iter().find(|reason| [self.stale, stored.stale].contains(&Some(*reason)));
         self.stale = kept.or(stored.stale.map(|_| Stale::Unconfirmed)).or(self.stale);
         self.corrupt.extend(stored.corrupt);
+        self.removed.add(&stored.removed.offsets);
         self.difference = self.difference.max(stored.difference);
         self.given_up = milena_metadata::integrity::cover(&self.given_up, &stored.given_up);
     }
@@ -159,7 +169,8 @@ impl Integrity {
         let lost_head = (!self.lost_head.is_empty()).then_some("its oldest segments were missing");
         let diverged = (!self.may_replicate())
             .then_some("the leader may be missing records that this replica's compacted log had");
-        self.corrupt.values().next().map(String::as_str).or(lost_head).or(diverged)
+        let removed = self.removed.is_pending().then_some("milena repair has removed some of its records");
+        self.corrupt.values().next().map(String::as_str).or(lost_head).or(diverged).or(removed)
     }
 }
 
@@ -169,7 +180,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// Every combination of findings.
+    /// Every combination of findings, without removed offsets.
     pub(crate) fn all() -> Vec<Integrity> {
         // The matches fail to compile until a new variant has its place in the sequence.
         let stale = successors(Some(Stale::Unconfirmed), |stale| match stale {
@@ -191,7 +202,7 @@ pub(crate) mod tests {
             for difference in differences.clone().map(Some).chain([None]) {
                 for (lost_head, is_corrupt) in [(0..0, false), (0..0, true), (10..20, false), (10..20, true)] {
                     let corrupt = is_corrupt.then(|| (30, "wrong checksum".to_owned())).into_iter().collect();
-                    all.push(Integrity { stale, lost_head, corrupt, difference, given_up: 0..0 });
+                    all.push(Integrity { stale, lost_head, corrupt, difference, ..Integrity::default() });
                 }
             }
         }
@@ -219,6 +230,19 @@ pub(crate) mod tests {
             assert_eq!(it.trust(true) == Trust::Synced, it == Integrity::default(), "{it:?}");
             assert_eq!(it.reason().is_some(), it.needs_repair(), "{it:?}");
         }
+    }
+
+    #[test]
+    fn removed_offsets_make_a_replica_incomplete_again_after_a_restart() {
+        let mut deferred = Integrity::default();
+        deferred.removed.add(&[5..6, 8..9]);
+        deferred.removed.is_deferred = true;
+        assert!(deferred.may_give_log() && deferred.reason().is_none());
+
+        let mut it = Integrity::default();
+        it.restore(deferred);
+        assert_eq!([it.is_complete(), it.may_replicate(), it.may_give_range()], [false, true, true]);
+        assert!(it.trust(true) == Trust::Doubtful && it.reason().is_some());
     }
 
     /// After a second restart, a log that had lost its end served as a source of repairs.

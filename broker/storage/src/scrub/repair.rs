@@ -48,6 +48,8 @@ pub enum Aim {
     Refused(Offset, Offset),
     /// Also the gaps in the segment that holds this offset, as far as another replica has batches there.
     Gaps(Offset),
+    /// These offsets of one segment, which [`crate::repair`] has removed. Its batches in their place are quarantined.
+    Refill(Range<Offset>),
     /// All batches of the segments that hold these offsets. The old ones are quarantined.
     Replace(Range<Offset>),
     /// The [lost](LogReader::lost_from) batches from this offset up to the first segment.
@@ -128,10 +130,13 @@ impl SegmentRepair {
         }
 
         let mut survey = Survey::new(&view, replaced.start)?;
-        survey.splits_at_gaps = matches!(aim, Aim::Gaps(_));
-        let (steps, bad_bytes) = match aim {
+        survey.splits_at_gaps = matches!(aim, Aim::Gaps(_) | Aim::Refill(_));
+        let (steps, bad_bytes) = match &aim {
             Aim::Replace(_) | Aim::Head(_) => (VecDeque::from([Step::Lost(offsets.clone())]), Vec::new()),
-            Aim::Refused(_, recovery_point) => steps(&survey, survey.runs(0..survey.size, pace)?, recovery_point),
+            Aim::Refused(_, recovery_point) => steps(&survey, survey.runs(0..survey.size, pace)?, *recovery_point),
+            // Another repair may have split the segment.
+            Aim::Refill(_) if replaced.len() > 1 => return Err(ScrubError::Changed),
+            Aim::Refill(removed) => steps(&survey, survey.runs_without(removed, pace)?, Offset::MAX),
             Aim::Corruption(_) | Aim::Gaps(_) => steps(&survey, survey.runs(0..survey.size, pace)?, Offset::MAX),
         };
         Ok(SegmentRepair {
@@ -180,7 +185,8 @@ impl SegmentRepair {
                     offsets.start = offsets.start.max(self.view.log_start_offset);
                     if offsets.start < offsets.end {
                         let offsets = offsets.clone();
-                        return Ok(Some(self.wanted(offsets)));
+                        let is_forced = matches!(self.aim, Aim::Replace(_));
+                        return Ok(Some(Wanted { is_forced, ..Wanted::of(&self.view, offsets) }));
                     }
                 }
             }
@@ -203,13 +209,6 @@ impl SegmentRepair {
             }
         }
         Ok(())
-    }
-
-    fn wanted(&self, offsets: Range<Offset>) -> Wanted {
-        let epoch_at = |offset| (offset, self.view.leader_epochs.epoch_for_offset(offset).unwrap_or(NO_LEADER_EPOCH));
-        // The epoch of an offset in a gap may be another one in each log, but a batch follows the range.
-        let witnesses = [offsets.end - 1, offsets.end].into_iter().filter(|it| *it < self.view.log_end_offset);
-        Wanted { witnesses: witnesses.map(epoch_at).collect(), offsets, is_forced: matches!(self.aim, Aim::Replace(_)) }
     }
 
     /// Adds another replica's batches for the offsets that [`SegmentRepair::advance`] has returned.
@@ -376,7 +375,9 @@ impl Aim {
             Aim::Corruption(offset) | Aim::Refused(offset, _) | Aim::Gaps(offset) | Aim::Head(offset) => {
                 *offset..offset.saturating_add(1)
             }
-            Aim::Replace(offsets) => offsets.start..offsets.end.max(offsets.start.saturating_add(1)),
+            Aim::Replace(offsets) | Aim::Refill(offsets) => {
+                offsets.start..offsets.end.max(offsets.start.saturating_add(1))
+            }
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::error::DiskError;
 use crate::offset_index;
 use crate::repair::{OLD_INDEX, Run, append_range};
 use crate::segment::{INDEX, LOG, SNAPSHOT, TIME_INDEX, TRANSACTION_INDEX};
-use crate::view::LogReader;
+use crate::view::{LogReader, View};
 
 /// The batches that a replica lacks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +29,15 @@ pub struct Wanted {
     pub witnesses: Vec<(Offset, LeaderEpoch)>,
     /// Whether the source sends its batches without comparing leader epochs, and skips its own gaps.
     pub is_forced: bool,
+}
+
+impl Wanted {
+    pub(super) fn of(view: &View, offsets: Range<Offset>) -> Wanted {
+        let epoch_at = |offset| (offset, view.leader_epochs.epoch_for_offset(offset).unwrap_or(NO_LEADER_EPOCH));
+        // The epoch of an offset in a gap may be another one in each log, but a batch follows the range.
+        let witnesses = [offsets.end - 1, offsets.end].into_iter().filter(|it| *it < view.log_end_offset);
+        Wanted { witnesses: witnesses.map(epoch_at).collect(), offsets, is_forced: false }
+    }
 }
 
 /// The first batches of a [`Wanted`] range.
@@ -44,6 +53,11 @@ pub struct Piece {
 }
 
 impl LogReader {
+    /// How this log requests `offsets` from a replica with the same history.
+    pub fn wanted(&self, offsets: Range<Offset>) -> Wanted {
+        Wanted::of(&self.view(), offsets)
+    }
+
     /// About `bytes_max` of the wanted batches. Without leader epochs, only records below `high_watermark` count as the same.
     ///
     /// # Errors
@@ -75,7 +89,7 @@ impl LogReader {
             if header.next_offset() <= start {
                 return Ok(true);
             }
-            // `milena storage repair` puts empty batches in the place of lost ones.
+            // `milena repair` puts empty batches in the place of lost ones.
             let is_gap =
                 scanned.batch.is_some() && (header.base_offset > piece.end_offset || header.records_count == 0);
             is_read = (may_have_gaps || !is_gap) && piece.batches.len() < bytes_max;

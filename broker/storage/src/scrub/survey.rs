@@ -72,6 +72,31 @@ impl Survey {
         scanner.runs(part, pace).map_err(self.failure())?.ok_or(ScrubError::Stopped)
     }
 
+    /// The runs of the whole segment, without the batches that end in `removed`. No run spans these offsets.
+    pub(super) fn runs_without(&self, removed: &Range<Offset>, pace: &mut Pace<'_>) -> Result<Vec<Run>, ScrubError> {
+        let mut runs = Vec::new();
+        for run in self.runs(0..self.size, pace)? {
+            if run.offsets.end <= removed.start || run.offsets.start >= removed.end {
+                runs.push(run);
+                continue;
+            }
+
+            let mut sides: [Option<Run>; 2] = [None, None];
+            self.read(&run, |scanned| {
+                let last_offset = scanned.header.last_offset();
+                if !removed.contains(&last_offset) {
+                    match &mut sides[usize::from(last_offset >= removed.end)] {
+                        Some(side) => side.join(&Run::of(scanned)),
+                        side @ None => *side = Some(Run::of(scanned)),
+                    }
+                }
+                if pace(scanned.bytes.len()) { Ok(true) } else { Err(ScrubError::Stopped) }
+            })?;
+            runs.extend(sides.into_iter().flatten());
+        }
+        Ok(runs)
+    }
+
     /// Reads the batches of a run again, until `visit` returns false.
     pub(super) fn read(
         &self,

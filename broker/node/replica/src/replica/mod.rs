@@ -19,7 +19,7 @@ mod removal;
 pub(crate) mod repair;
 pub mod waiters;
 
-pub use repair::integrity::stored::{INTEGRITY, NOTES, listed_replicas};
+pub use repair::integrity::stored::{INTEGRITY, NOTES, listed_replicas, note_removed, repaired_replicas};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

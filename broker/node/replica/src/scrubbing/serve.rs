@@ -87,6 +87,12 @@ impl Scrubber {
                 self.store_integrity().await;
                 Ok(done())
             }
+            Operation::Removed(offsets) => {
+                self.hosted(partition_id)?;
+                self.host().change_findings(partition_id, |it| it.integrity.removed.add(&offsets));
+                self.store_integrity().await;
+                Ok(done())
+            }
             Operation::Hold(id) => self.hold(partition_id, id).await.map(|()| done()),
             Operation::Renew(id) => self.held(partition_id, id).map(|_| done()),
             Operation::Release(id) => {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::HashMap;
-use milena_integrity::{Integrity, Stale};
+use milena_integrity::{Integrity, Removed, Stale};
 use milena_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
 use milena_protocol::{Offset, Timestamp, TopicIdPartition, TopicPartition};
 use milena_storage::log_dir::LoadLog;
@@ -277,6 +277,7 @@ impl Replicas {
                 if !can_be_repaired {
                     // No check would remove the entries, and they stop compaction. A read finds what is still corrupt.
                     findings.integrity.corrupt.clear();
+                    findings.integrity.removed = Removed::default();
                 }
                 findings.suspects.extend(findings.integrity.corrupt.keys());
                 for (base_offset, reason) in found {

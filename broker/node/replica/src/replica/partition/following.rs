@@ -71,7 +71,7 @@ impl Partition {
         // Kafka's controller would add a replica to the ISR although it cannot elect it, and would then elect no other
         // replica.
         let stays_out =
-            |it: &Integrity| !it.may_replicate() || (it.needs_repair() && self.host.newest_image().is_joined());
+            |it: &Integrity| !it.may_replicate() || (it.lacks_records() && self.host.newest_image().is_joined());
         if waits || self.progress().hangs() || self.host.integrity.of(self.id(), stays_out) {
             return None;
         }

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use milena_integrity::{Integrity, Stale};
+use milena_integrity::{Integrity, Removed, Stale};
 use milena_metadata::{LOST_DIRECTORY, MetadataDelta, MetadataImage, PartitionRegistration, TopicImage};
 use milena_protocol::{Offset, TopicIdPartition, TopicPartition};
 use milena_storage::Log;
@@ -48,8 +48,8 @@ fn must_not_lead(integrity: &Integrity, partition: &PartitionRegistration, broke
     let is_partial = integrity.stale == Some(Stale::CopiedAgain) && (partition.has_leader() || !is_accepted);
     match Others::of(partition, broker) {
         Others::None => false,
-        Others::InSync => integrity.needs_repair() || is_partial,
-        Others::Undecided => integrity.needs_repair() || is_partial || is_short,
+        Others::InSync => integrity.lacks_records() || is_partial,
+        Others::Undecided => integrity.lacks_records() || is_partial || is_short,
     }
 }
 
@@ -109,7 +109,10 @@ impl Replicas {
                 let give_up = |log: &mut Log| log.give_up_below(Offset::MAX).and_then(|()| log.give_up_vanished());
                 // After a failure of the disk, the replica stays withheld.
                 if partition.with_log(give_up).await.is_ok() {
-                    host.change_findings(partition.id(), |it| it.integrity.corrupt.clear());
+                    host.change_findings(partition.id(), |it| {
+                        it.integrity.corrupt.clear();
+                        it.integrity.removed = Removed::default();
+                    });
                 }
             }
         };
@@ -139,7 +142,7 @@ impl Replicas {
     fn doubted_replicas(&self) -> Vec<TopicIdPartition> {
         let findings = self.host.integrity.all().into_iter();
         findings
-            .filter(|(_, it)| it.integrity.stale.is_some() || it.integrity.needs_repair())
+            .filter(|(_, it)| it.integrity.stale.is_some() || it.integrity.lacks_records())
             .map(|(partition_id, _)| partition_id)
             .collect()
     }
@@ -202,8 +205,12 @@ mod tests {
     #[test]
     fn a_log_with_a_hole_is_withheld_even_in_sync() {
         let headless = Integrity { lost_head: 0..10, ..Integrity::default() };
-        assert_eq!(withheld(&headless, &[1, 2], &[1, 2], Uuid::max()), [true; 2]);
-        assert_eq!(withheld(&headless, &[1, 2], &[2], Uuid::max()), [true; 2]);
-        assert_eq!(withheld(&headless, &[1], &[1], Uuid::max()), [false; 2]);
+        let mut repaired = Integrity::default();
+        repaired.removed.add(&[5..6, 8..9]);
+        for integrity in [headless, repaired] {
+            assert_eq!(withheld(&integrity, &[1, 2], &[1, 2], Uuid::max()), [true; 2]);
+            assert_eq!(withheld(&integrity, &[1, 2], &[2], Uuid::max()), [true; 2]);
+            assert_eq!(withheld(&integrity, &[1], &[1], Uuid::max()), [false; 2]);
+        }
     }
 }

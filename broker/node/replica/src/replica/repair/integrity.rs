@@ -51,7 +51,8 @@ pub(crate) struct Findings {
 
 impl Findings {
     pub(crate) fn has_work(&self) -> bool {
-        self.integrity.needs_repair() || !self.suspects.is_empty() || self.is_offline
+        let has_removed = !self.integrity.removed.offsets.is_empty();
+        self.integrity.needs_repair() || has_removed || !self.suspects.is_empty() || self.is_offline
     }
 
     /// Records a corrupt segment. Returns false if it was already known.

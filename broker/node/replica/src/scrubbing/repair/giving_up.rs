@@ -142,7 +142,7 @@ impl Scrubber {
     }
 
     /// Records the loss in the metadata, so that every follower of this broker knows it.
-    async fn record_loss(&self, target: &Target, lost: &Range<Offset>) -> Result<(), RepairError> {
+    pub(super) async fn record_loss(&self, target: &Target, lost: &Range<Offset>) -> Result<(), RepairError> {
         let TopicIdPartition { topic_id, partition: partition_id } = target.partition_id;
         let report = IntegrityReport { topic_id, partition_id, is_complete: false, lost: lost.clone() };
         let request = IntegrityReport::request(self.node.id, self.node.broker_epoch, &[report]);

@@ -13,11 +13,16 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::io::ErrorKind;
+use std::ops::Range;
 
 use milena_integrity::{Integrity, Stale};
 use milena_metadata::PartitionRegistration;
 use milena_protocol::TopicIdPartition;
 use milena_protocol::kafka_uuid;
+use milena_storage::LogDir;
+use milena_storage::error::DiskError;
+use milena_storage::repair::Repair;
 use serde::{Deserialize, Serialize};
 
 use crate::replica::Replicas;
@@ -146,6 +151,38 @@ impl Replicas {
 /// The topic id and index of each replica that this text of the file [`INTEGRITY`] lists. `None` if a line is corrupt.
 pub fn listed_replicas(text: &str) -> Option<Vec<TopicIdPartition>> {
     text.lines().map(|line| Some(parse(line)?.0)).collect()
+}
+
+/// As [`listed_replicas`], but only the replicas from which `milena repair` has removed offsets.
+pub fn repaired_replicas(text: &str) -> BTreeSet<TopicIdPartition> {
+    let repaired = text.lines().filter_map(parse).filter(|(_, integrity)| !integrity.removed.offsets.is_empty());
+    repaired.map(|(partition_id, _)| partition_id).collect()
+}
+
+/// Tells a stopped broker which offsets a repair removes, so that it copies them from another replica. Call it before
+/// [`Repair::apply`]: after a crash, a repaired log must not count as complete.
+///
+/// # Errors
+/// A disk operation fails.
+pub fn note_removed(log_dir: &LogDir, partition_id: TopicIdPartition, repair: &Repair) -> Result<(), DiskError> {
+    let offsets: Vec<_> = repair.losses().map(|loss| loss.offsets.clone()).collect();
+    // Corrupt bytes without known offsets may have been the newest records.
+    let stale = offsets.iter().any(Range::is_empty).then_some(Stale::Unconfirmed);
+    let mut integrity = Integrity { stale, ..Integrity::default() };
+    integrity.removed.add(&offsets);
+    let topic_id = kafka_uuid::encode(partition_id.topic_id);
+    let line = Line { topic_id, partition: partition_id.partition, integrity };
+
+    // A startup merges the lines of one replica.
+    let path = log_dir.path().join(INTEGRITY);
+    let failure = |operation, source| DiskError { operation, path: path.clone(), source };
+    let old = match log_dir.disk().read(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        read => read.map_err(|error| failure("read", error))?,
+    };
+    let line = serde_json::to_string(&line).unwrap_or_default();
+    let new = [line.as_bytes(), b"\n".as_slice(), old.as_slice()].concat();
+    log_dir.disk().replace(&path, &new).map_err(|error| failure("write", error))
 }
 
 fn parse(line: &str) -> Option<(TopicIdPartition, Integrity)> {
