@@ -215,7 +215,8 @@ fn a_log_that_is_truncated_during_a_pass_is_not_compacted_before_the_next_checkp
     fixture.finish();
 }
 
-/// The only cleaner thread waited for the log dir that hung, and no other log was compacted.
+/// The only cleaner thread waited for the log dir that hung, and no other log was compacted. A config change then
+/// waited for that thread, and started no new one.
 #[test]
 fn compaction_goes_on_beside_a_log_dir_that_hangs() {
     let mut fixture =
@@ -227,7 +228,10 @@ fn compaction_goes_on_beside_a_log_dir_that_hangs() {
     }
     fixture.block_cleaner();
 
-    for index in free {
+    for (index, backoff_ms) in free.into_iter().zip([None, Some("11")]) {
+        if let Some(backoff_ms) = backoff_ms {
+            assert_eq!(fixture.client.set_broker_config("log.cleaner.backoff.ms", backoff_ms), 0);
+        }
         fixture.add_segment(index);
         fixture.until_compacted(index);
     }

@@ -37,6 +37,8 @@ const TARGET: &str = "kafka.log.LogCleaner";
 const PASS_TIME: Duration = Duration::from_secs(5);
 /// How often to check whether a log dir hangs.
 const HANG_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often to check whether the threads of the previous configuration have ended.
+const END_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The settings that the threads are started with.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -70,6 +72,7 @@ impl CleanerConfig {
 pub(super) async fn run(node: Arc<ReplicaNode>, mut stop: watch::Receiver<bool>) {
     let logs = Arc::new(Logs::default());
     let mut changes = node.live.changes();
+    let mut aborted: Vec<JoinHandle<()>> = Vec::new();
     loop {
         changes.mark_unchanged();
         let config = CleanerConfig::of(&node.settings());
@@ -87,10 +90,26 @@ pub(super) async fn run(node: Arc<ReplicaNode>, mut stop: watch::Receiver<bool>)
                 },
             }
         };
-        if env::spawn_blocking(FewTasks::OfNode, move || threads.stop()).await.is_err() || is_stopped {
-            return;
+        aborted.extend(threads.abort());
+        if is_stopped {
+            break;
         }
+
+        // A thread that is blocked in a hanging log dir must not keep the new threads from the other log dirs.
+        let hangs = || node.replicas.directories().iter().any(|directory| directory.health.progress.hangs());
+        while !aborted.iter().all(JoinHandle::is_finished) && !hangs() {
+            tokio::time::sleep(END_CHECK_INTERVAL).await;
+        }
+        aborted.retain(|thread| !thread.is_finished());
     }
+
+    let join = move || {
+        for thread in aborted {
+            // A panic there has been printed by its own thread.
+            let _ = thread.join();
+        }
+    };
+    _ = env::spawn_blocking(FewTasks::OfNode, join).await;
 }
 
 /// The cleaner threads of one configuration.
@@ -141,15 +160,12 @@ impl Threads {
         }
     }
 
-    /// Aborts the running compactions, and waits for the threads.
-    fn stop(self) {
+    /// Aborts the running compactions, and returns the threads, which end soon.
+    fn abort(self) -> Vec<JoinHandle<()>> {
         self.shared.stopping.store(true, Ordering::Release);
         drop(self.shared.sleeping.lock());
         self.shared.wake.notify_all();
-        for thread in self.running.into_iter().chain(self.spares.into_values()) {
-            // A panic there has been printed by its own thread.
-            let _ = thread.join();
-        }
+        self.running.into_iter().chain(self.spares.into_values()).collect()
     }
 }
 
