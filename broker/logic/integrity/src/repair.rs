@@ -1,8 +1,8 @@
 //! Which repair a replica needs, and from which source.
 //!
 //! A log that was never compacted *copies a range*: it keeps its intact batches, and copies the others from any replica
-//! with the same history. A compacted log is *rebuilt* from the whole log of one replica. Its batches depend on what
-//! its cleaner has seen, so the batches of two replicas must not be mixed.
+//! with the same history, or from the tier. A compacted log is *rebuilt* from the whole log of one replica. Its batches
+//! depend on what its cleaner has seen, so the batches of two replicas must not be mixed.
 
 mod invariants;
 
@@ -37,6 +37,17 @@ pub struct Situation<'a> {
     pub leader: Option<i32>,
     /// All other replicas.
     pub peers: &'a [Peer],
+    /// The offsets that the metadata lists in remote storage.
+    pub tiered: Range<Offset>,
+}
+
+/// Where a log that was never compacted may copy batches from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Source {
+    /// The replica on this broker.
+    Broker(i32),
+    /// Remote storage.
+    Tier,
 }
 
 /// The next step of a repair.
@@ -49,11 +60,10 @@ pub enum Repair {
     GiveUp(Range<Offset>),
     /// As `GiveUp`, for the missing segments of a compacted log.
     GiveUpVanished,
-    /// Copy the lost batches of the corrupt segments from other brokers, and also the lost oldest records from
-    /// `head_from` on.
+    /// Copy the lost batches of the corrupt segments, and also the lost oldest records from `head_from` on.
     CopyRange {
-        /// Each batch is copied from the first of these brokers that has it.
-        sources: Vec<i32>,
+        /// Each batch is copied from the first of these that has it.
+        sources: Vec<Source>,
         /// `None` if no source has any of the oldest records.
         head_from: Option<Offset>,
     },
@@ -132,13 +142,20 @@ impl Situation<'_> {
             return Ok(Repair::GiveUpVanished);
         }
 
-        let sources = self.sources_of_range();
-        let has_compacted_peer = self.logs().any(|(_, log)| log.is_compacted);
-        if self.is_compacted || !self.integrity.may_replicate() || (sources.is_empty() && has_compacted_peer) {
+        if self.is_compacted || !self.integrity.may_replicate() {
             return self.source_of_rebuild().map(Repair::Rebuild);
         }
+        let brokers = self.sources_of_range();
+        let tier = self.has_tiered_corruption().then_some(Source::Tier);
+        if brokers.is_empty() && self.logs().any(|(_, log)| log.is_compacted) {
+            let rebuild = self.source_of_rebuild().map(Repair::Rebuild);
+            if rebuild.is_ok() || tier.is_none() {
+                return rebuild;
+            }
+        }
 
-        let head_from = self.copyable_head_start(&sources);
+        let head_from = self.copyable_head_start(&brokers);
+        let sources: Vec<Source> = brokers.into_iter().map(Source::Broker).chain(tier).collect();
         let can_copy_corrupt = !self.integrity.corrupt.is_empty() && !sources.is_empty();
         if head_from.is_some() || can_copy_corrupt {
             return Ok(Repair::CopyRange { sources, head_from });
@@ -217,6 +234,11 @@ impl Situation<'_> {
             Some(way) => Err(Obstacle::BetterWay(way)),
             None => Ok(()),
         }
+    }
+
+    /// Whether a corrupt segment begins below the end of the tier.
+    fn has_tiered_corruption(&self) -> bool {
+        !self.tiered.is_empty() && self.integrity.corrupt.keys().any(|base_offset| *base_offset < self.tiered.end)
     }
 
     /// The lowest offset from which `sources` can restore the lost oldest records; `None` if they can restore none.
@@ -340,10 +362,24 @@ mod tests {
             for third in thirds.iter().filter(|it| it.is_in_sync || it.log.is_none()) {
                 let peers = &[second.clone(), third.clone()];
                 for (integrity, is_compacted) in states.iter().flat_map(|it| [(it, false), (it, true)]) {
-                    for (leader, offline_end) in
-                        [(Some(1), None), (Some(2), None), (None, None), (None, Some((50, None)))]
-                    {
-                        check(&Situation { id: 1, integrity, is_compacted, vanished: &[], offline_end, leader, peers });
+                    for (leader, offline_end, tiered) in [
+                        (Some(1), None, 0..0),
+                        (Some(2), None, 0..0),
+                        (None, None, 0..0),
+                        (None, Some((50, None)), 0..0),
+                        (None, Some((50, None)), 0..40),
+                    ] {
+                        let vanished = &[];
+                        check(&Situation {
+                            id: 1,
+                            integrity,
+                            is_compacted,
+                            vanished,
+                            offline_end,
+                            leader,
+                            peers,
+                            tiered,
+                        });
                     }
                 }
             }
@@ -385,7 +421,8 @@ mod tests {
     /// until then, and writes stopped.
     #[test]
     fn lost_oldest_records_are_awaited_only_if_they_reach_the_leaders_log() {
-        let copy = |head_from| Ok(Repair::CopyRange { sources: vec![2, 3], head_from: Some(head_from) });
+        let sources = [Source::Broker(2), Source::Broker(3)];
+        let copy = |head_from| Ok(Repair::CopyRange { sources: sources.to_vec(), head_from: Some(head_from) });
         let cases = [
             (false, [10..15, 0..0], Ok(Repair::GiveUp(10..20))),
             (false, [10..14, 15..50], Ok(Repair::GiveUp(10..15))),
@@ -403,8 +440,16 @@ mod tests {
             };
             let peers: &[Peer] = &(2..).zip(logs).map(peer).collect::<Vec<_>>();
             let integrity = &Integrity { lost_head: 10..20, ..Integrity::default() };
-            let it =
-                Situation { id: 1, integrity, is_compacted, vanished: &[], offline_end: None, leader: Some(1), peers };
+            let it = Situation {
+                id: 1,
+                integrity,
+                is_compacted,
+                vanished: &[],
+                offline_end: None,
+                leader: Some(1),
+                peers,
+                tiered: 0..0,
+            };
             assert_eq!(it.next_repair(), expected, "{it:?}");
         }
     }
@@ -420,6 +465,7 @@ mod tests {
             offline_end: None,
             leader: Some(1),
             peers: &[],
+            tiered: 0..0,
         };
         assert_eq!(alone.next_repair(), Ok(Repair::GiveUp(10..20)));
     }
@@ -436,8 +482,16 @@ mod tests {
             [(45, Ok(Repair::Rebuild(2))), (50, Ok(Repair::Rebuild(3))), (51, Err(Obstacle::NoCompleteReplica))];
         for (end, expected) in cases {
             let offline_end = Some((end, Some(1)));
-            let it =
-                Situation { id: 1, integrity, is_compacted: true, vanished: &[], offline_end, leader: None, peers };
+            let it = Situation {
+                id: 1,
+                integrity,
+                is_compacted: true,
+                vanished: &[],
+                offline_end,
+                leader: None,
+                peers,
+                tiered: 0..0,
+            };
             assert_eq!(it.next_repair(), expected);
         }
     }
@@ -453,9 +507,38 @@ mod tests {
         };
         for (third, is_given_up) in [(Some(20..30), true), (Some(15..35), true), (Some(20..29), false), (None, false)] {
             let (peers, vanished) = (&[lacking(2, Some(20..30)), lacking(3, third)], std::slice::from_ref(&(20..30)));
-            let it =
-                Situation { id: 1, integrity, is_compacted: true, vanished, offline_end: None, leader: Some(2), peers };
+            let it = Situation {
+                id: 1,
+                integrity,
+                is_compacted: true,
+                vanished,
+                offline_end: None,
+                leader: Some(2),
+                peers,
+                tiered: 0..0,
+            };
             assert_eq!(it.next_repair() == Ok(Repair::GiveUpVanished), is_given_up, "{it:?}");
+        }
+    }
+
+    #[test]
+    fn the_tier_is_the_last_source_of_a_log_that_was_never_compacted() {
+        let integrity = &Integrity { corrupt: [(30, "wrong checksum".to_owned())].into(), ..Integrity::default() };
+        let copy = |sources| Ok(Repair::CopyRange { sources, head_from: None });
+        let down = Peer { log: None, ..sound(2, false) };
+        let cases = [
+            (false, 10..40, Vec::new(), copy(vec![Source::Tier])),
+            (false, 10..40, vec![down], copy(vec![Source::Tier])),
+            (false, 10..40, vec![sound(2, false)], copy(vec![Source::Broker(2), Source::Tier])),
+            (false, 10..30, Vec::new(), Err(Obstacle::NoOtherReplica)),
+            (false, 40..40, Vec::new(), Err(Obstacle::NoOtherReplica)),
+            (true, 10..40, Vec::new(), Err(Obstacle::NoCompleteReplica)),
+        ];
+        for (is_compacted, tiered, peers, expected) in cases {
+            let (peers, offline_end) = (peers.as_slice(), Some((50, None)));
+            let it =
+                Situation { id: 1, integrity, is_compacted, vanished: &[], offline_end, leader: None, peers, tiered };
+            assert_eq!(it.next_repair(), expected, "{it:?}");
         }
     }
 

@@ -2,6 +2,8 @@
 //!
 //! Segments follow each other without gap or overlap. A new version rewrites only the manifest, which has the newest segments.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use milena_metadata::record::{Extent, ManifestSummary, Tier};
 use milena_protocol::wire::{Reader, WireError, Writer};
@@ -217,13 +219,39 @@ impl Catalog {
     }
 
     /// Rebuilds the catalog of `tier` from the segments found in the store. Returns `None` if they have a gap or are
-    /// ambiguous.
-    pub fn rebuilt(tier: &Tier, mut found: Vec<FoundSegment>) -> Option<Catalog> {
+    /// ambiguous. `unreadable` are the other segments that the store lists.
+    pub fn rebuilt(tier: &Tier, found: Vec<FoundSegment>, unreadable: &[ObjectId]) -> Option<Catalog> {
         let summary = tier.manifest?;
+        Self::of_segments(tier.start..summary.end, summary.end_epoch, found, unreadable)
+    }
+
+    /// As [`Catalog::rebuilt`], for a later version of `tier` with this end and this leader epoch of its last batch.
+    /// Retention may have moved its start, so it begins with the oldest segment in the store.
+    pub fn rebuilt_up_to(
+        tier: &Tier,
+        (end, end_epoch): (Offset, LeaderEpoch),
+        found: Vec<FoundSegment>,
+        unreadable: &[ObjectId],
+    ) -> Option<Catalog> {
+        let oldest = found.iter().map(|it| it.segment.base).min()?;
+        let has_start = tier.manifest.is_some() && oldest <= tier.start;
+        if !has_start && !unreadable.is_empty() {
+            return None;
+        }
+        let start = if has_start { tier.start } else { oldest };
+        Self::of_segments(start..end, end_epoch, found, unreadable)
+    }
+
+    fn of_segments(
+        offsets: Range<Offset>,
+        end_epoch: LeaderEpoch,
+        mut found: Vec<FoundSegment>,
+        unreadable: &[ObjectId],
+    ) -> Option<Catalog> {
         found.sort_unstable_by_key(|it| (it.segment.extent.end, it.segment.id));
         let mut segments: Vec<Segment> = Vec::new();
-        let mut end = summary.end;
-        while end > tier.start {
+        let mut end = offsets.end;
+        while end > offsets.start {
             let ends_there = |it: &&FoundSegment| it.segment.extent.end == end;
             let mut candidates =
                 found[..found.partition_point(|it| it.segment.extent.end <= end)].iter().rev().take_while(ends_there);
@@ -236,8 +264,15 @@ impl Catalog {
             segments.push(newest.segment);
         }
         segments.reverse();
-        let (start, end, end_epoch) = (tier.start, summary.end, summary.end_epoch);
-        Some(Catalog { id: None, start, end, end_epoch, pages: Vec::new(), segments })
+
+        // An unreadable segment may be the right one, in the place of a segment of another history. That is ruled out
+        // if it is older than all of them, or another attempt at the version of one.
+        let oldest = segments.first()?.id;
+        let is_needless = |id: &ObjectId| *id < oldest || segments.iter().any(|it| it.id.version == id.version);
+        if !unreadable.iter().all(is_needless) {
+            return None;
+        }
+        Some(Catalog { id: None, start: offsets.start, end: offsets.end, end_epoch, pages: Vec::new(), segments })
     }
 
     /// The summary of this version that the metadata stores.

@@ -39,7 +39,8 @@ pub struct SegmentIndex {
 /// A segment as its own objects describe it, without a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundSegment {
-    pub(crate) segment: Segment,
+    /// Its entry for a catalog.
+    pub segment: Segment,
     pub(crate) chunks: Vec<ChunkEntry>,
 }
 

@@ -11,6 +11,7 @@ mod catalog;
 mod checksum;
 mod index;
 mod object;
+mod restore;
 mod rules;
 mod spans;
 #[cfg(test)]
@@ -19,5 +20,6 @@ mod tests;
 pub use catalog::{Catalog, Manifest, Segment, Successor};
 pub use index::{CHUNK_BYTES, ChunkEntry, FoundSegment, SegmentIndex, SegmentWriter};
 pub use object::{CorruptObject, Kind, MANIFESTS, Object, ObjectId, SEGMENTS};
+pub use restore::piece_of;
 pub use rules::{check_successor, conflicts, is_upload_due, needs_restart, retained_start};
 pub use spans::{Span, Spans};

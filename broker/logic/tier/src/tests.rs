@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_metadata::record::{Extent, Tier};
-use milena_protocol::Offset;
 use milena_protocol::record_batch::{set_base_offset, set_leader_epoch};
 use milena_protocol::records::BatchBuilder;
+use milena_protocol::{LeaderEpoch, Offset};
+use milena_storage::repair::empty_batch;
 use milena_storage::retention::SegmentSummary;
+use milena_storage::scrub::Wanted;
 use milena_storage::{AbortedTransaction, LogConfig};
 
 use super::*;
@@ -279,19 +281,21 @@ fn a_catalog_of_another_history_does_not_cover_a_tier() {
     assert!(five.next(id(9), 40, None).catalog.covers(&tier_of(&four)), "retention has taken what they share");
 }
 
+/// A segment of one record: as a rebuild finds it, and as its upload adds it.
+fn upload(version: i64, offset: Offset, value_bytes: usize) -> (FoundSegment, (Segment, LeaderEpoch)) {
+    let (mut writer, chunk) = (SegmentWriter::new(id(version), offset, offset), batch(offset, value_bytes));
+    writer.add(&chunk);
+    let (index, added) = writer.finish(Vec::new(), Bytes::new());
+    (FoundSegment::decode(id(version), &index, &chunk, 0).unwrap(), added)
+}
+
 #[test]
 fn a_catalog_is_rebuilt_only_without_a_gap_and_without_a_choice() {
-    let upload = |version, offset, value_bytes| {
-        let (mut writer, chunk) = (SegmentWriter::new(id(version), offset, offset), batch(offset, value_bytes));
-        writer.add(&chunk);
-        let (index, added) = writer.finish(Vec::new(), Bytes::new());
-        (FoundSegment::decode(id(version), &index, &chunk, 0).unwrap(), added)
-    };
     let (found, added): (Vec<_>, Vec<_>) = (0..3).map(|offset| upload(10 + offset, offset, 1)).unzip();
     let whole = added.into_iter().fold(Catalog::default(), |last, added| last.next(added.0.id, 0, Some(added)).catalog);
     let rebuilt = |start, found: &[FoundSegment]| {
         let tier = Tier { start, manifest: whole.summary(), ..Tier::NONE };
-        Catalog::rebuilt(&tier, found.to_vec()).map(|catalog| catalog.segments)
+        Catalog::rebuilt(&tier, found.to_vec(), &[]).map(|catalog| catalog.segments)
     };
     let with = |other| [found.clone(), vec![other]].concat();
 
@@ -300,4 +304,47 @@ fn a_catalog_is_rebuilt_only_without_a_gap_and_without_a_choice() {
     assert_eq!(rebuilt(0, &with(upload(5, 1, 2).0)), None, "another history");
     assert_eq!((rebuilt(0, &found[1..]), rebuilt(0, &found[..2])), (None, None));
     assert_eq!(rebuilt(1, &found[1..]), Some(whole.segments[1..].to_vec()), "the lost one was deleted");
+}
+
+#[test]
+fn an_unreadable_segment_is_neither_skipped_nor_replaced_in_a_rebuild() {
+    let (first, added) = upload(10, 0, 1);
+    let own = Catalog::default().next(id(10), 0, Some(added)).catalog;
+    let tier = Tier { version: 10, start: 0, manifest: own.summary(), ..Tier::NONE };
+    let found = [first, upload(12, 1, 1).0, upload(14, 2, 1).0];
+    let offsets = |tier: &Tier, found: &[FoundSegment], unreadable: &[i64]| {
+        let unreadable: Vec<ObjectId> =
+            unreadable.iter().map(|version| ObjectId { nonce: 1, ..id(*version) }).collect();
+        Catalog::rebuilt_up_to(tier, (3, 2), found.to_vec(), &unreadable).map(|catalog| catalog.start..catalog.end)
+    };
+
+    assert_eq!(offsets(&tier, &found, &[]), Some(0..3));
+    assert_eq!(offsets(&tier, &found, &[9, 12]), Some(0..3), "an expired segment, and a failed attempt");
+    assert_eq!(offsets(&tier, &found, &[13]), None, "version 12 may be of another history");
+    assert_eq!(offsets(&tier, &found, &[15]), None, "the tier may be longer");
+    assert_eq!(offsets(&tier, &found[1..], &[]), Some(1..3), "retention has removed the oldest");
+    assert_eq!(offsets(&tier, &found[1..], &[10]), None, "the oldest is still listed");
+    assert_eq!(offsets(&Tier { start: 3, ..Tier::NONE }, &found, &[]), Some(0..3), "metadata without any upload");
+}
+
+#[test]
+fn a_log_takes_only_tiered_batches_of_its_own_history() {
+    // Each batch has its offset as its leader epoch.
+    let chunk = [batch(4, 1), batch(5, 1), batch(6, 1), batch(8, 1), empty_batch(9..10, 9).to_vec()].concat();
+    let same: fn(Offset) -> Option<LeaderEpoch> = |offset| Some(offset as LeaderEpoch);
+    let diverged: fn(Offset) -> Option<LeaderEpoch> = |offset| Some(offset.min(5) as LeaderEpoch);
+    let unknown: fn(Offset) -> Option<LeaderEpoch> = |_| None;
+    for (offsets, epoch_at, witnesses, end) in [
+        (5..6, same, Vec::new(), 6),
+        (5..9, same, Vec::new(), 7),
+        (8..10, same, Vec::new(), 9),
+        (5..7, diverged, vec![(6, 5), (7, 7)], 6),
+        (5..7, diverged, vec![(6, 5), (7, 6)], 7),
+        (5..7, unknown, Vec::new(), 7),
+    ] {
+        let expected: Vec<u8> = (offsets.start..end).flat_map(|offset| batch(offset, 1)).collect();
+        let wanted = Wanted { offsets, witnesses, is_forced: false };
+        let piece = piece_of(&chunk, &wanted, epoch_at);
+        assert!(piece.end_offset == end && piece.batches == expected, "another history or a gap: {wanted:?}");
+    }
 }

@@ -56,7 +56,7 @@ const PAGES_AT_ONCE: usize = 8;
 const LIST_TIMEOUT: Duration = Duration::from_mins(10);
 /// The pauses before a write that the store has refused is repeated. They outlast a short burst of 503 SlowDown.
 const WRITE_PAUSES_MS: [u64; 5] = [250, 500, 1_000, 2_000, 4_000];
-/// How often an object is read before it counts as lost.
+/// How often an object is read before the broker tries to do without it. Failed reads never give records up.
 const READS_OF_A_LOST_OBJECT: usize = 5;
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -78,7 +78,7 @@ pub enum TierError {
 }
 
 impl TierError {
-    /// Whether the store works, and has lost the object.
+    /// Whether the store has responded, and the object was missing or corrupt. A later read may still succeed.
     pub(crate) fn is_lost(&self) -> bool {
         matches!(self, Self::Corrupt(_) | Self::Store(StoreError { kind: Failure::NotFound, .. }))
     }

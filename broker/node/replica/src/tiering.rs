@@ -10,6 +10,7 @@ mod gap;
 mod garbage;
 mod led;
 mod manifests;
+mod newer;
 mod upload;
 
 use std::collections::BTreeMap;
@@ -143,7 +144,7 @@ async fn verify_objects_for_retention(context: Arc<TieringContext>, partition: A
 
 async fn restart(context: Arc<TieringContext>, partition: Arc<Partition>) {
     let (node, mut backoff) = (&context.node, Backoff::new(&context));
-    let mut rebuilds = manifests::Rebuilds::default();
+    let mut rebuilds = newer::Rebuilds::default();
     while partition.tier_state.awaits_tier() {
         let TopicIdPartition { topic_id, partition: index } = partition.id();
         let leader_epoch = context.image().topics.partition_by_id(topic_id, index).map_or(-1, |it| it.leader_epoch);

@@ -2,6 +2,9 @@
 
 use super::*;
 
+mod corrupt;
+mod unreadable;
+
 const LATEST: i64 = -1;
 const LATEST_TIERED: i64 = -5;
 

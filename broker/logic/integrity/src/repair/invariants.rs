@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use milena_protocol::{BrokenInvariant, Offset, invariant};
 
-use super::{Repair, Situation};
+use super::{Repair, Situation, Source};
 use crate::peer::PeerLog;
 
 impl Situation<'_> {
@@ -51,14 +51,21 @@ impl Situation<'_> {
         Ok(())
     }
 
-    fn check_range(&self, sources: &[i32]) -> Result<(), BrokenInvariant> {
+    fn check_range(&self, sources: &[Source]) -> Result<(), BrokenInvariant> {
         invariant!(self.integrity.may_replicate(), "a diverged log copies a range");
         invariant!(!sources.is_empty(), "a range is copied without a source");
         for source in sources {
-            invariant!(
-                self.log_of(*source).is_some_and(|log| self.may_mix(log)),
-                "the batches of broker {source} must not be mixed with those of this log"
-            );
+            match source {
+                Source::Broker(id) => {
+                    invariant!(
+                        self.log_of(*id).is_some_and(|log| self.may_mix(log)),
+                        "the batches of broker {id} must not be mixed with those of this log"
+                    );
+                }
+                Source::Tier => {
+                    invariant!(!self.is_compacted, "tiered batches must not be mixed with those of a compacted log");
+                }
+            }
         }
         Ok(())
     }
@@ -96,18 +103,28 @@ mod tests {
         invariant::return_errors_on_this_thread();
         let integrity = &Integrity { lost_head: 10..20, ..Integrity::default() };
         let peers = &[sound(2, false), sound(3, true)];
+        let sources = vec![Source::Broker(2), Source::Broker(3)];
         for (leader, repair, reason) in [
             (Some(2), Repair::Forget(11), "the leader has not deleted"),
             (Some(2), Repair::GiveUp(10..20), "does not lead"),
             (Some(1), Repair::GiveUp(10..21), "are missing"),
             (Some(1), Repair::GiveUp(10..20), "broker 2 may restore"),
             (Some(1), Repair::GiveUpVanished, "another replica may have"),
-            (Some(2), Repair::CopyRange { sources: vec![2, 3], head_from: Some(10) }, "broker 3 must not be mixed"),
+            (Some(2), Repair::CopyRange { sources, head_from: Some(10) }, "broker 3 must not be mixed"),
             (Some(2), Repair::Rebuild(3), "may lack records"),
             (None, Repair::Rebuild(3), "may lack records"),
         ] {
             let offline_end = Some((51, None));
-            let it = Situation { id: 1, integrity, is_compacted: false, vanished: &[], offline_end, leader, peers };
+            let it = Situation {
+                id: 1,
+                integrity,
+                is_compacted: false,
+                vanished: &[],
+                offline_end,
+                leader,
+                peers,
+                tiered: 0..0,
+            };
             let refusal = it.check(&repair).unwrap_err().to_string();
             assert!(refusal.contains(reason), "{repair:?}: {refusal}");
         }

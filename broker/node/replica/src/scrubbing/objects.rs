@@ -62,7 +62,7 @@ impl<'a> LocalCopy<'a> {
     }
 }
 
-fn remote_of(node: &ReplicaNode) -> Result<&Arc<Remote>, TierError> {
+pub(super) fn remote_of(node: &ReplicaNode) -> Result<&Arc<Remote>, TierError> {
     node.replicas.host().remote.get().ok_or_else(|| local("this broker has no remote storage configured"))
 }
 

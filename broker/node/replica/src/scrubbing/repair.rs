@@ -2,16 +2,20 @@
 //!
 //! ```text
 //! range       a log that was never compacted copies the batches that it lacks
+//! from_tier   remote storage as a source of these batches
 //! rebuild     a compacted log is replaced by a copy of another replica's
+//! refill      copies back the offsets that `milena repair` has removed
 //! giving_up   declares records lost, if no replica has them or the operator decides so
 //! ```
 //!
 //! An online replica keeps serving during its repair. A replica that is offline, or whose log could not be opened,
 //! comes back online when it is repaired.
 
+mod from_tier;
 mod giving_up;
 mod range;
 mod rebuild;
+mod refill;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -56,6 +60,8 @@ pub(super) struct Repairs {
     replicas: Rewriting,
     /// The replicas that are copying a range. Their peers wait meanwhile.
     pub(super) copying: Rewriting,
+    /// The corrupt segments of each replica that no source could repair in the last attempt, by their base offsets.
+    unrestorable: parking_lot::Mutex<BTreeMap<TopicIdPartition, Vec<Offset>>>,
     lanes: [Mutex<()>; LANES],
     rate: Rate,
 }
@@ -66,15 +72,17 @@ pub(super) struct RepairError {
     pub(super) reason: String,
     /// Whether the attempt has read a segment.
     is_costly: bool,
+    /// Whether remote storage may have the records, but could not be read.
+    awaits_store: bool,
 }
 
 impl RepairError {
     fn cheap(reason: impl ToString) -> Self {
-        Self { reason: reason.to_string(), is_costly: false }
+        Self { reason: reason.to_string(), is_costly: false, awaits_store: false }
     }
 
     fn costly(reason: impl ToString) -> Self {
-        Self { reason: reason.to_string(), is_costly: true }
+        Self { reason: reason.to_string(), is_costly: true, awaits_store: false }
     }
 }
 
@@ -97,13 +105,23 @@ struct Facts {
     is_compacted: bool,
     vanished: Vec<Range<Offset>>,
     offline_end: Option<(Offset, Option<LeaderEpoch>)>,
+    tiered: Range<Offset>,
 }
 
 impl Facts {
     fn situation(&self, id: i32) -> Situation<'_> {
-        let Self { registration, integrity, peers, is_compacted, vanished, offline_end } = self;
+        let Self { registration, integrity, peers, is_compacted, vanished, offline_end, tiered } = self;
         let leader = registration.has_leader().then_some(registration.leader);
-        Situation { id, integrity, is_compacted: *is_compacted, vanished, offline_end: *offline_end, leader, peers }
+        Situation {
+            id,
+            integrity,
+            is_compacted: *is_compacted,
+            vanished,
+            offline_end: *offline_end,
+            leader,
+            peers,
+            tiered: tiered.clone(),
+        }
     }
 }
 
@@ -126,6 +144,7 @@ impl Scrubber {
 
             let mut work = table.all();
             work.retain(|_, it| it.has_work() && self.is_enabled());
+            self.repairs.unrestorable.lock().retain(|partition_id, _| work.contains_key(partition_id));
             for partition_id in work.keys().copied() {
                 let (_, end) = pauses.entry(partition_id).or_insert((Duration::ZERO, Some(Instant::now())));
                 if end.take_if(|end| *end <= Instant::now()).is_some() {
@@ -171,7 +190,7 @@ impl Scrubber {
 
     fn note_failure(&self, partition_id: TopicIdPartition, RepairError { reason, .. }: &RepairError) {
         let is_new = self.host().change_findings(partition_id, |it| {
-            it.obstacle.replace(reason.clone()).as_ref() != Some(reason) && it.integrity.needs_repair()
+            it.obstacle.replace(reason.clone()).as_ref() != Some(reason) && it.integrity.reason().is_some()
         });
         if !is_new || *self.stopping.borrow() {
             return;
@@ -288,6 +307,10 @@ impl Scrubber {
                 break;
             }
         }
+
+        // The refill takes a lane by itself.
+        drop(lane);
+        repairs.extend(Box::pin(self.refill(target)).await?);
         Ok(repairs)
     }
 
@@ -364,7 +387,9 @@ impl Scrubber {
         let offline_end = offline_end.map(|end| (end, target.reader.epoch_for_offset(end - 1)));
 
         let vanished = target.reader.vanished();
-        Ok(Facts { registration, integrity: findings.integrity, peers, is_compacted, vanished, offline_end })
+        let tier = self.tier_of(target.partition_id);
+        let tiered = tier.start..tier.end();
+        Ok(Facts { registration, integrity: findings.integrity, peers, is_compacted, vanished, offline_end, tiered })
     }
 
     async fn end_of_refused(&self, target: &Target) -> Result<Offset, RepairError> {

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use milena_metadata::record::Tier;
+use milena_object_store::Failure;
 use milena_protocol::file_range::FileRange;
 use milena_protocol::{Offset, Timestamp, TopicIdPartition};
 use milena_storage::{AbortedTransaction, TimestampOffset, batch_headers, first_record_in, snapshot};
@@ -213,12 +214,40 @@ impl Remote {
         let Some((first, others)) = catalog.from(start).split_first() else { return Ok(-1) };
         let index = self.index(partition_id, first).await?;
         let number = index.chunk_of(start);
-        let chunk = self.chunk(partition_id, first, number, false).await?;
-        let bytes = self.cache_readers.run(move || chunk.bytes()).await.map_err(TierError::local)??;
+        let bytes = self.chunk_bytes(partition_id, first, number).await?;
 
         let of_batches = batch_headers(&bytes).filter(|it| it.last_offset() >= start).map(|it| it.max_timestamp);
         let of_chunks = index.chunks.iter().skip(number as usize + 1).map(|it| it.max_timestamp);
         Ok(of_batches.chain(of_chunks).chain(others.iter().map(|it| it.max_timestamp)).max().unwrap_or(-1))
+    }
+
+    /// The verified bytes of the chunk that serves `offset`. `None` if the store responds that the chunk or its index
+    /// does not exist.
+    pub(crate) async fn batches_at(
+        &self,
+        partition_id: TopicIdPartition,
+        tier: &Tier,
+        offset: Offset,
+    ) -> Result<Option<Vec<u8>>, TierError> {
+        let segment = self.segment(partition_id, tier, offset).await?;
+        let bytes = match self.index(partition_id, &segment).await {
+            Ok(index) => self.chunk_bytes(partition_id, &segment, index.chunk_of(offset)).await,
+            Err(error) => Err(error),
+        };
+        match bytes {
+            Err(TierError::Store(error)) if error.kind == Failure::NotFound => Ok(None),
+            bytes => bytes.map(Some),
+        }
+    }
+
+    pub(super) async fn chunk_bytes(
+        &self,
+        partition_id: TopicIdPartition,
+        segment: &Segment,
+        number: u32,
+    ) -> Result<Vec<u8>, TierError> {
+        let chunk = Box::pin(self.chunk(partition_id, segment, number, false)).await?;
+        self.cache_readers.run(move || chunk.bytes()).await.map_err(TierError::local)?
     }
 
     /// An older catalog serves the offsets that it has. Otherwise frequent commits could outrun every download.

@@ -1,6 +1,7 @@
 //! A leader whose log starts after the end of the tier, because an operator has removed segments that were not uploaded.
 //!
-//! The tier is never given up for that. The offsets between come from another replica, or become an empty batch.
+//! The tier is never given up for that. The offsets between come from another replica, or become an empty batch. `newer`
+//! first makes sure that the store does not have them.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -55,6 +56,11 @@ pub(super) fn judge(led: &LedPartition, gap: &Range<Offset>, age: Duration) -> V
         }
     }
     verdict
+}
+
+/// Whether a follower that is in sync has some of the offsets of the gap.
+pub(super) fn has_successor(led: &LedPartition, gap: &Range<Offset>) -> bool {
+    decide(gap, &led.partition.follower_logs(), false) == Verdict::GiveWay
 }
 
 fn decide(gap: &Range<Offset>, followers: &[FollowerLog], may_lose_records: bool) -> Verdict {

@@ -8,24 +8,19 @@ use milena_metadata::record::{Tier, TierRecord};
 use milena_object_store::Failure;
 use milena_protocol::Offset;
 use milena_storage::Reason;
-use milena_tier::{
-    Catalog, Kind, MANIFESTS, Object, ObjectId, Successor, check_successor, is_upload_due, needs_restart,
-};
+use milena_tier::{Catalog, Object, ObjectId, Successor, check_successor, is_upload_due, needs_restart};
 use tokio::time::{Instant, sleep};
 
 use super::gap::{self, Verdict};
 use super::garbage::Garbage;
 use super::led::{Backoff, LedPartition, request, submit};
+use super::newer::{self, Newer, Rebuilds};
 use super::upload::{upload, upload_gap};
 use crate::replica::partition::{AccessError, PartitionError};
 use crate::store_access::TierError;
 
-/// Maximum manifests of one listing.
-const MANIFESTS_MAX: usize = 100_000;
 /// The shortest pause between two checks of a gap.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// A rebuild reads every index, so one that has failed is not repeated sooner.
-const REBUILD_INTERVAL: Duration = Duration::from_mins(10);
 /// After this many steps without a commit, a leader with local copies of its tier checks that the store still has the
 /// manifest.
 const STEPS_BETWEEN_CHECKS: u32 = 10;
@@ -38,10 +33,6 @@ struct Manifests<'a> {
     began: Instant,
     idle_steps: u32,
 }
-
-/// The last tier whose manifest could not be rebuilt, and when.
-#[derive(Default)]
-pub(super) struct Rebuilds(Option<(Tier, Instant)>);
 
 /// Runs for ever.
 pub(super) async fn keep(led: &LedPartition) {
@@ -65,11 +56,14 @@ pub(super) async fn keep(led: &LedPartition) {
 
 /// For an elected broker that awaits the tier: commits the newest manifest, if the metadata's is older or lost.
 pub(super) async fn find_newest(led: &LedPartition, rebuilds: &mut Rebuilds) -> Result<(), PartitionError> {
-    let (tier, mut manifests) = (led.tier(), Manifests::new(led));
-    if needs_restart(&tier, tier.end()) && !manifests.recover_newer_manifest(&tier, false).await? {
-        manifests.rebuild_if_lost(&tier, rebuilds).await?;
+    let mut manifests = Manifests::new(led);
+    // One listing may not show all newer manifests.
+    loop {
+        let tier = led.tier();
+        if !needs_restart(&tier, tier.end()) || !manifests.recover(&tier, false, rebuilds).await? {
+            return Ok(());
+        }
     }
-    Ok(())
 }
 
 impl<'a> Manifests<'a> {
@@ -95,9 +89,12 @@ impl<'a> Manifests<'a> {
             || has_gap
             || led.context.remote.has_lost(partition.id(), &tier)
         {
-            if tier.is_on()
-                && (self.recover_newer_manifest(&tier, has_gap).await? || self.rebuild_if_lost(&tier, rebuilds).await?)
-            {
+            let recovered = if tier.is_on() { self.recover(&tier, has_gap, rebuilds).await } else { Ok(false) };
+            // A follower that has the missing records need not wait for the store.
+            if recovered.is_err() && has_gap && gap::has_successor(led, &(tier.end()..local_start)) {
+                partition.give_way(led.leader_epoch);
+            }
+            if recovered? {
                 return Ok(true);
             }
             if led.context.remote.has_lost(partition.id(), &tier) {
@@ -135,6 +132,10 @@ impl<'a> Manifests<'a> {
             }
             Verdict::WaitFor(_) => Ok(false),
             Verdict::Skip if tier.start == tier.end() => {
+                if tier.is_on() {
+                    // The store may have been unmounted during the search.
+                    led.context.check_store().await?;
+                }
                 led.raise_start(local_start, partition.epoch_at(local_start), Reason::Replication).await.map(|()| true)
             }
             Verdict::Skip => {
@@ -145,8 +146,8 @@ impl<'a> Manifests<'a> {
                 self.commit(TierChange::Manifest, tier, id, catalog.next(id, tier.start, Some(added))).await?;
                 tracing::error!(
                     target: "kafka.log.remote.RemoteLogManager",
-                    "The offsets {} to {} of {} are lost: they were removed from the disk before their upload to \
-                     remote storage. Consumers skip them",
+                    "The offsets {} to {} of {} are lost: neither remote storage nor an in-sync replica has a readable \
+                     copy. Consumers skip them",
                     tier.end(), added.0.extent.end - 1, partition.topic_partition
                 );
                 Ok(true)
@@ -203,12 +204,18 @@ impl<'a> Manifests<'a> {
         }
     }
 
+    /// Replaces the metadata's manifest if it is outdated or lost. Returns whether a new manifest was committed.
+    async fn recover(&mut self, tier: &Tier, has_gap: bool, rebuilds: &mut Rebuilds) -> Result<bool, PartitionError> {
+        Ok(self.recover_newer_manifest(tier, has_gap, rebuilds).await? || self.rebuild_if_lost(tier, rebuilds).await?)
+    }
+
     /// Rebuilds a lost manifest or page from the objects of the segments. Returns whether a new manifest was committed.
     async fn rebuild_if_lost(&mut self, tier: &Tier, rebuilds: &mut Rebuilds) -> Result<bool, PartitionError> {
         let (context, partition_id) = (&self.led.context, self.led.partition.id());
-        let has_failed = rebuilds.0.is_some_and(|(failed, time)| failed == *tier && time.elapsed() < REBUILD_INTERVAL);
-        let is_due = context.remote.has_lost(partition_id, tier) && !has_failed;
-        let Some(lost) = ObjectId::of_manifest(tier).filter(|_| is_due) else { return Ok(false) };
+        let Some(lost) = ObjectId::of_manifest(tier) else { return Ok(false) };
+        if !context.remote.has_lost(partition_id, tier) || rebuilds.has_failed_lately(lost, tier) {
+            return Ok(false);
+        }
         context.check_store().await?;
         match context.remote.load_catalog(partition_id, lost).await {
             Err(error) if error.is_lost() => {}
@@ -219,7 +226,7 @@ impl<'a> Manifests<'a> {
         }
 
         let Some(catalog) = context.remote.rebuild_catalog(partition_id, tier).await? else {
-            rebuilds.0 = Some((*tier, Instant::now()));
+            rebuilds.note_failure(lost, tier);
             return Ok(false);
         };
         tracing::warn!(
@@ -234,51 +241,18 @@ impl<'a> Manifests<'a> {
         Ok(true)
     }
 
-    /// Searches the store for manifests that the metadata has lost in a restore, and continues from the newest. Returns
-    /// whether a new manifest was committed.
-    ///
-    /// A failed attempt leaves a manifest of the next version, too. That one counts only if the metadata's tier is incomplete.
-    async fn recover_newer_manifest(&mut self, tier: &Tier, has_gap: bool) -> Result<bool, PartitionError> {
-        let (context, partition_id, version) = (&self.led.context, self.led.partition.id(), tier.version);
-        let (remote, partition) = (&context.remote, &self.led.partition);
-        // After a failover, the listings of all new leaders must not crowd out the readers.
-        let _lister = context.enter_as_remover().await;
-        let parse = move |name: &str| {
-            let object = Object::parse(&format!("{MANIFESTS}{name}"))?;
-            (object.kind == Kind::Manifest && object.id.version > version).then_some(object.id)
-        };
-        let names = remote
-            .list(
-                remote.prefix(partition_id) + MANIFESTS,
-                Box::new(move |name, _| parse(name).is_some()),
-                MANIFESTS_MAX,
-            )
-            .await;
-        let mut newer: Vec<ObjectId> = names.map_err(TierError::from)?.iter().filter_map(|name| parse(name)).collect();
-        newer.sort_unstable();
-        if newer.is_empty() && !has_gap {
-            return Ok(false);
-        }
+    /// Continues from the newest upload, if the metadata has lost uploads in a restore. Returns whether a new manifest
+    /// was committed.
+    async fn recover_newer_manifest(
+        &mut self,
+        tier: &Tier,
+        has_gap: bool,
+        rebuilds: &mut Rebuilds,
+    ) -> Result<bool, PartitionError> {
+        let search = Box::pin(newer::search(self.led, tier, has_gap, rebuilds));
+        let Some(Newer { version, found, own }) = search.await? else { return Ok(false) };
 
-        let own = match self.led.catalog(tier).await {
-            Err(error) if error.is_lost() => Err(error),
-            own => Ok(own?),
-        };
-        let Some(newest) = newer.last().filter(|newest| newest.version > version + 1 || has_gap || own.is_err()) else {
-            return Ok(false);
-        };
-        let (id, mut found) = (self.id(newest.version + 1), None);
-        let continues =
-            |found: &Catalog| found.covers(tier) && own.as_ref().ok().is_none_or(|own| found.continues(own));
-        while found.is_none()
-            && let Some(candidate) = newer.pop()
-        {
-            found = match remote.load_catalog(partition_id, candidate).await {
-                Err(error) if error.is_lost() => None,
-                loaded => Some(loaded?).filter(continues),
-            };
-        }
-
+        let (partition, id) = (&self.led.partition, self.id(version + 1));
         let continued = found.as_ref().map(|found| found.next(id, found.start_after(tier), None));
         let next = match (continued, found) {
             (Some(next), _)
@@ -292,9 +266,9 @@ impl<'a> Manifests<'a> {
                 earlier.next(id, earlier.start, None)
             }
             _ => match own {
-                Ok(own) => own.next(id, tier.start, None),
+                Some(own) => own.next(id, tier.start, None),
                 // The manifest may still be rebuilt from the segments.
-                Err(_) => return Ok(false),
+                None => return Ok(false),
             },
         };
         tracing::warn!(

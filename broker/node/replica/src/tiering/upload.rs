@@ -24,6 +24,12 @@ pub(super) async fn upload(
     written: &mut Vec<Object>,
 ) -> Result<(Segment, LeaderEpoch), PartitionError> {
     let end = closed.end_offset;
+    // The other replicas would remove their copies of these records.
+    if led.context.node.replicas.host().integrity.of(led.partition.id(), |it| it.removed.overlaps(&(base..end))) {
+        let reason = "milena repair has removed records of this segment, and another replica may still have them";
+        return Err(TierError::Local(reason.to_owned()).into());
+    }
+
     // These are read first, because retention may later remove the files that they come from.
     let (aborted, producers) =
         led.read(move |reader| Ok((reader.aborted_transactions(base, end)?, reader.producers_at(end)?))).await?;

@@ -1,10 +1,10 @@
 //! Copies a range: a log that was never compacted builds new segments from its own valid batches and those of other
-//! replicas.
+//! replicas or the tier.
 
 use std::ops::Range;
 use std::sync::Arc;
 
-use milena_integrity::{Integrity, Obstacle};
+use milena_integrity::{Integrity, Obstacle, Source};
 use milena_metadata::decide::is_internal;
 use milena_protocol::Offset;
 use milena_storage::Replacement;
@@ -40,26 +40,36 @@ impl Scrubber {
         target: &Target,
         integrity: &Integrity,
         head_from: Option<Offset>,
-        sources: &[i32],
+        sources: &[Source],
     ) -> Result<Vec<String>, RepairError> {
         let _copying = self.lock_for_copy(target, sources).await?;
-        if target.partition.is_none() {
-            return self.repair_refused(target, sources).await;
+        // An outage of the store must not cost a read of the segment for each attempt.
+        if sources == [Source::Tier] {
+            self.check_store().await?;
         }
 
-        let corrupt =
-            integrity.corrupt.iter().map(|(base_offset, reason)| (Aim::Corruption(*base_offset), reason.clone()));
-        let head = head_from.map(|from| (Aim::Head(from), "its oldest segments were missing".to_owned()));
-
-        let mut repairs = Vec::new();
-        let mut failure = None;
-        for (aim, reason) in corrupt.chain(head) {
-            match self.repair_segment(target, aim, reason, sources).await {
-                Ok(repair) => repairs.extend(repair),
-                Err(error) => _ = failure.get_or_insert(error),
+        let mut outcomes = Vec::new();
+        if target.partition.is_none() {
+            outcomes.push(self.repair_refused(target, sources).await);
+        } else {
+            let corrupt =
+                integrity.corrupt.iter().map(|(base_offset, reason)| (Aim::Corruption(*base_offset), reason.clone()));
+            let head = head_from.map(|from| (Aim::Head(from), "its oldest segments were missing".to_owned()));
+            for (aim, reason) in corrupt.chain(head) {
+                outcomes.push(self.repair_segment(target, aim, reason, sources).await);
             }
         }
-        failure.map_or(Ok(repairs), Err)
+
+        let mut repairs = Vec::new();
+        let mut failures = Vec::new();
+        for outcome in outcomes {
+            match outcome {
+                Ok(repair) => repairs.extend(repair),
+                Err(error) => failures.push(error),
+            }
+        }
+        self.note_attempt(target, integrity, &failures);
+        failures.into_iter().min_by_key(|it| !it.awaits_store).map_or(Ok(repairs), Err)
     }
 
     /// Fills the gaps in the segments that hold these offsets.
@@ -70,7 +80,7 @@ impl Scrubber {
     ) -> Result<Vec<String>, RepairError> {
         let (_, sources) = self
             .decide(target, |situation| {
-                let sources = situation.sources_of_range();
+                let sources: Vec<Source> = situation.sources_of_range().into_iter().map(Source::Broker).collect();
                 if sources.is_empty() { Err(Obstacle::NoSource) } else { Ok(sources) }
             })
             .await?;
@@ -88,7 +98,8 @@ impl Scrubber {
         let preferred =
             self.status_of(&Party::Replica(broker), target.partition_id).await.map_err(RepairError::cheap)?;
         if !target.reader.is_compacted() && !preferred.is_compacted {
-            return self.repair_segments(target, ranges.into_iter().rev().map(Aim::Replace), &reason, &[broker]).await;
+            let aims = ranges.into_iter().rev().map(Aim::Replace);
+            return self.repair_segments(target, aims, &reason, &[Source::Broker(broker)]).await;
         }
 
         // Each replica that differs from the preferred one is incomplete by now. So a complete leader has the preferred records.
@@ -102,12 +113,12 @@ impl Scrubber {
         Ok(vec![self.rebuild(target, source, &reason).await?])
     }
 
-    async fn repair_segments(
+    pub(super) async fn repair_segments(
         self: &Arc<Self>,
         target: &Target,
         aims: impl Iterator<Item = Aim>,
         reason: &str,
-        sources: &[i32],
+        sources: &[Source],
     ) -> Result<Vec<String>, RepairError> {
         let _copying = self.lock_for_copy(target, sources).await?;
         let mut repairs = Vec::new();
@@ -128,7 +139,11 @@ impl Scrubber {
 
     /// Repairs one segment of a log that could not be opened. If another segment is corrupt too, the next attempt to
     /// open the log finds it.
-    async fn repair_refused(self: &Arc<Self>, target: &Target, sources: &[i32]) -> Result<Vec<String>, RepairError> {
+    async fn repair_refused(
+        self: &Arc<Self>,
+        target: &Target,
+        sources: &[Source],
+    ) -> Result<Option<String>, RepairError> {
         let recovery_point = self.node.replicas.directories().recovery_point(target.log_dir, &target.name);
         let suspect = self.host().integrity.get(target.partition_id).suspects.first().copied().unwrap_or(0);
 
@@ -142,7 +157,7 @@ impl Scrubber {
         };
         let repair = self.repair_segment(target, Aim::Refused(base_offset, recovery_point), reason, sources).await?;
         self.reopen(target);
-        Ok(repair.into_iter().collect())
+        Ok(repair)
     }
 
     /// Schedules a repaired log to be opened again. Opening checks the log, and finds any other corruption again.
@@ -160,15 +175,15 @@ impl Scrubber {
     async fn lock_for_copy(
         self: &Arc<Self>,
         target: &Target,
-        sources: &[i32],
+        sources: &[Source],
     ) -> Result<RewriteGuard<'_>, RepairError> {
         let deadline = Instant::now() + WAIT_MAX;
         while Instant::now() < deadline {
             let turn = self.take_turn(&self.repairs.copying, target.partition_id, WAIT_MAX).await?;
             let mut is_alone = true;
-            for broker in sources {
+            for broker in brokers_of(sources) {
                 is_alone &=
-                    !self.status_of(&Party::Replica(*broker), target.partition_id).await.is_ok_and(|it| it.is_copying);
+                    !self.status_of(&Party::Replica(broker), target.partition_id).await.is_ok_and(|it| it.is_copying);
             }
             if is_alone {
                 return Ok(turn);
@@ -188,7 +203,7 @@ impl Scrubber {
         target: &Target,
         aim: Aim,
         reason: String,
-        sources: &[i32],
+        sources: &[Source],
     ) -> Result<Option<String>, RepairError> {
         let _turn = self.take_turn(&self.host().rewriting, target.partition_id, WAIT_MAX).await?;
         let now = self.node.now();
@@ -236,14 +251,19 @@ impl Scrubber {
                 )
             }
         };
+        let origin = match sources {
+            [Source::Tier] => "remote storage",
+            [.., Source::Tier] => "other replicas or remote storage",
+            _ => "other replicas",
+        };
         let message = format!(
-            "Broker {} repaired the offsets {} to {} of {} with {copied_bytes} bytes from other replicas.{replaced}",
+            "Broker {} repaired the offsets {} to {} of {} with {copied_bytes} bytes from {origin}.{replaced}",
             self.node.id,
             offsets.start,
             offsets.end - 1,
             target.name
         );
-        let blames_disk = matches!(aim, Aim::Corruption(_) | Aim::Refused(..) | Aim::Head(_));
+        let blames_disk = matches!(aim, Aim::Corruption(_) | Aim::Refused(..) | Aim::Head(_) | Aim::Refill(_));
         events::emit(Event::RangeRepaired(target.name.clone()));
         Ok(Some(self.report(target, offsets, &message, &reason, blames_disk)))
     }
@@ -262,13 +282,13 @@ impl Scrubber {
     }
 
     /// Estimates the bytes that a repair writes.
-    async fn bytes_of(self: &Arc<Self>, target: &Target, aim: &Aim, sources: &[i32]) -> u64 {
+    async fn bytes_of(self: &Arc<Self>, target: &Target, aim: &Aim, sources: &[Source]) -> u64 {
         if !matches!(aim, Aim::Head(_)) {
             return target.reader.bytes_of_segments(&aim.offsets());
         }
         let mut largest = 0;
-        for broker in sources {
-            let status = self.status_of(&Party::Replica(*broker), target.partition_id).await;
+        for broker in brokers_of(sources) {
+            let status = self.status_of(&Party::Replica(broker), target.partition_id).await;
             largest = largest.max(status.map_or(0, |it| it.size_in_bytes));
         }
         largest.saturating_sub(target.reader.size_in_bytes())
@@ -280,7 +300,7 @@ impl Scrubber {
         target: &Target,
         repair: &Shared,
         aim: &Aim,
-        sources: &[i32],
+        sources: &[Source],
     ) -> Result<BuildOutcome, RepairError> {
         self.check_space(target, target.reader.bytes_of_segments(&aim.offsets())).await?;
 
@@ -299,8 +319,9 @@ impl Scrubber {
 
             piece = self.fetch(target, &wanted, sources).await?;
             if piece.is_none() && !repair.lock().pass_over() {
+                let tier = if sources.contains(&Source::Tier) { ", and remote storage has none either" } else { "" };
                 return Err(RepairError::costly(format!(
-                    "no other replica has a valid copy of offset {}",
+                    "no other replica has a valid copy of offset {}{tier}",
                     wanted.offsets.start
                 )));
             }
@@ -319,22 +340,37 @@ impl Scrubber {
 
     /// Returns the first piece with some of the wanted offsets. `None` means that every source has responded, and none
     /// has any of them.
-    async fn fetch(&self, target: &Target, wanted: &Wanted, sources: &[i32]) -> Result<Option<Piece>, RepairError> {
+    async fn fetch(&self, target: &Target, wanted: &Wanted, sources: &[Source]) -> Result<Option<Piece>, RepairError> {
         let mut failure = None;
-        for broker in sources {
-            match self.call_remote(*broker, target.partition_id, Operation::Piece(wanted.clone())).await {
-                Ok(CheckResponse::Piece(piece)) if piece.end_offset > wanted.offsets.start => {
+        for source in sources {
+            let piece = match *source {
+                Source::Broker(broker) => self.piece_from_broker(broker, target, wanted).await,
+                Source::Tier => self.piece_from_tier(target, wanted).await,
+            };
+            match piece {
+                Ok(Some(piece)) if piece.end_offset > wanted.offsets.start => {
                     self.throttle(target.partition_id, piece.batches.len()).await?;
                     self.check_space(target, piece.batches.len() as u64).await?;
                     return Ok(Some(piece));
                 }
                 Ok(_) => {}
-                Err(reason) => {
-                    failure = Some(RepairError::costly(format!("broker {broker} returned no batches: {reason}")));
-                }
+                Err(error) => failure = Some(error),
             }
         }
         failure.map_or(Ok(None), Err)
+    }
+
+    pub(super) async fn piece_from_broker(
+        &self,
+        broker: i32,
+        target: &Target,
+        wanted: &Wanted,
+    ) -> Result<Option<Piece>, RepairError> {
+        match self.call_remote(broker, target.partition_id, Operation::Piece(wanted.clone())).await {
+            Ok(CheckResponse::Piece(piece)) => Ok(Some(piece)),
+            Ok(_) => Ok(None),
+            Err(reason) => Err(RepairError::costly(format!("broker {broker} returned no batches: {reason}"))),
+        }
     }
 
     async fn swap_in(&self, target: &Target, repair: &Shared) -> Result<(), RepairError> {
@@ -349,4 +385,12 @@ impl Scrubber {
         }
         Ok(())
     }
+}
+
+fn brokers_of(sources: &[Source]) -> Vec<i32> {
+    let broker = |source: &Source| match source {
+        Source::Broker(broker) => Some(*broker),
+        Source::Tier => None,
+    };
+    sources.iter().filter_map(broker).collect()
 }
