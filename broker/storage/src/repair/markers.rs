@@ -2,7 +2,7 @@
 //!
 //! Without its marker a transaction would end like the producer's next one: aborted records would become visible, or
 //! committed ones hidden. `.txnindex` names the offset of every abort marker. A transaction that is not named there
-//! was committed if `.txnindex` or a `.snapshot` shows that it has ended.
+//! was committed if `.txnindex`, a `.snapshot` or a later producer epoch shows that it has ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -76,6 +76,12 @@ impl Markers {
     pub(super) fn on_batch(&mut self, header: &BatchHeader, is_marker: bool) {
         self.apply_facts_up_to(header.base_offset);
         if header.attributes.is_transactional() && header.has_producer_id() {
+            // The marker of a transaction may have the next epoch.
+            if let Some(last) = self.last_batches.get(&header.producer_id)
+                && header.producer_epoch > last.producer_epoch.saturating_add(i16::from(is_marker))
+            {
+                self.commit_before(header.producer_id, header.base_offset);
+            }
             self.last_batches.insert(header.producer_id, *header);
             if is_marker {
                 self.open.remove(&header.producer_id);
@@ -135,5 +141,32 @@ impl Markers {
         // The lowest coordinator epoch fences no coordinator.
         let marker = EndTransactionMarker { result, coordinator_epoch: 0 };
         self.written.insert(offset, marker.batch(producer_id, epoch, timestamp));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::records::BatchBuilder;
+
+    use super::*;
+
+    fn header(base_offset: Offset, producer_epoch: i16) -> BatchHeader {
+        let mut batch = BatchBuilder::new().producer(7, producer_epoch, 0).transactional(true);
+        batch.append(0, None, None, []);
+        BatchHeader { base_offset, ..BatchHeader::parse(&batch.build().unwrap()).unwrap() }
+    }
+
+    #[test]
+    fn a_later_producer_epoch_shows_that_a_marker_is_lost() {
+        for (epoch, is_marker, is_restored) in [(3, false, false), (4, false, true), (4, true, false), (5, true, true)]
+        {
+            let mut markers = Markers::new(std::iter::once(1..2));
+            markers.on_batch(&header(0, 3), false);
+            markers.on_batch(&header(2, epoch), is_marker);
+
+            let commit =
+                EndTransactionMarker { result: TransactionResult::Commit, coordinator_epoch: 0 }.batch(7, 3, 0);
+            assert_eq!(markers.finish().markers.get(&1), is_restored.then_some(&commit), "{epoch} {is_marker}");
+        }
     }
 }
