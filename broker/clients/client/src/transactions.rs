@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
     list_transactions_response::TransactionState as ListedTransaction,
     write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
 };
+use milena_protocol::control_record::TransactionResult;
 
 use crate::client::{
     Client, Coordinated, Error, ResponseError, To, TopicPartition, check, indexes_by_topic, text, topic_name,
@@ -156,13 +157,14 @@ pub async fn init_producer_id(
     check(response.error_code, None).map(|()| (response.producer_id.0, response.producer_epoch))
 }
 
-/// Writes an abort marker to a partition, without the coordinator.
-pub async fn abort(
+/// Writes a commit or abort marker to a partition, without the coordinator.
+pub async fn write_marker(
     client: &mut Client,
     partition: &TopicPartition,
     producer_id: i64,
     producer_epoch: i16,
     coordinator_epoch: i32,
+    result: TransactionResult,
 ) -> Result<(), Error> {
     let topic = WritableTxnMarkerTopic::default()
         .with_name(topic_name(&partition.topic))
@@ -171,7 +173,7 @@ pub async fn abort(
         .with_producer_id(producer_id.into())
         .with_producer_epoch(producer_epoch)
         .with_coordinator_epoch(coordinator_epoch)
-        .with_transaction_result(false)
+        .with_transaction_result(result == TransactionResult::Commit)
         .with_topics(vec![topic]);
     let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
 

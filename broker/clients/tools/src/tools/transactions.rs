@@ -1,4 +1,4 @@
-//! `kafka-transactions.sh` (`org.apache.kafka.tools.TransactionsCommand`).
+//! `kafka-transactions.sh` (`org.apache.kafka.tools.TransactionsCommand`). Kafka's tool has no `commit`.
 
 mod hanging;
 
@@ -10,6 +10,7 @@ use milena_client::{
     Client, Error, TopicPartition,
     transactions::{self, Filter, describe, init_producer_id, list, partitions, producers},
 };
+use milena_protocol::control_record::TransactionResult;
 
 use crate::{
     options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Library, Opt, Options, value},
@@ -31,7 +32,7 @@ pub(super) const OPTIONS: [Opt; 14] = [
     ),
     value(&["topic"], "topic", "The topic."),
     value(&["partition"], "number", "The partition."),
-    value(&["start-offset"], "offset", "abort: the start offset of the transaction in the partition."),
+    value(&["start-offset"], "offset", "abort, commit: the start offset of the transaction in the partition."),
     value(&["producer-id"], "number", "abort, on brokers before Kafka 3.0: the producer that started the transaction."),
     value(&["producer-epoch"], "number", "With --producer-id."),
     value(&["coordinator-epoch"], "number", "With --producer-id."),
@@ -42,8 +43,8 @@ pub(super) const OPTIONS: [Opt; 14] = [
     ),
 ];
 
-pub(super) const COMMANDS: [&str; 6] =
-    ["list", "describe", "describe-producers", "abort", "find-hanging", "forceTerminateTransaction"];
+pub(super) const COMMANDS: [&str; 7] =
+    ["list", "describe", "describe-producers", "abort", "commit", "find-hanging", "forceTerminateTransaction"];
 
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = format!(
@@ -78,7 +79,12 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
             let what = format!("describe producers for partition {partition} on {target}");
             shell.say(producer_table(&producers_of(&mut client, &partition, broker).await.map_err(failed(&what))?));
         }
-        "abort" => abort(&mut client, &options).await?,
+        "abort" => end(&mut client, &options, TransactionResult::Abort).await?,
+        "commit" => {
+            // A producer id alone could name a later transaction.
+            options.required("start-offset")?;
+            end(&mut client, &options, TransactionResult::Commit).await?;
+        }
         "find-hanging" => hanging::run(&mut client, &options, shell).await?,
         _ => {
             let id = options.required("transactionalId")?;
@@ -169,8 +175,8 @@ fn producer_table(producers: &[ProducerState]) -> String {
     tabbed(&headers, &producers.iter().map(row).collect::<Vec<_>>())
 }
 
-/// Aborts a hanging transaction, which no coordinator will end.
-async fn abort(client: &mut Client, options: &Options) -> Result<(), End> {
+/// Ends a hanging transaction, which no coordinator will end.
+async fn end(client: &mut Client, options: &Options, result: TransactionResult) -> Result<(), End> {
     let partition = partition(options)?;
     let start: Option<i64> = options.parsed("start-offset")?;
     let (producer, epoch, coordinator_epoch) = if let Some(start) = start {
@@ -194,10 +200,12 @@ async fn abort(client: &mut Client, options: &Options) -> Result<(), End> {
         let coordinator: i32 = options.parsed("coordinator-epoch")?.ok_or_else(|| missing("coordinator-epoch"))?;
         (producer, epoch, coordinator.max(0))
     };
-    let attempt =
-        async |client: &mut Client| transactions::abort(client, &partition, producer, epoch, coordinator_epoch).await;
-    let aborted = client.operation("abortTransaction", attempt).await;
-    aborted.map_err(failed(&format!("abort transaction of producer {producer} in {partition}")))
+    let attempt = async |client: &mut Client| {
+        transactions::write_marker(client, &partition, producer, epoch, coordinator_epoch, result).await
+    };
+    let verb = if result == TransactionResult::Commit { "commit" } else { "abort" };
+    let ended = client.operation("abortTransaction", attempt).await;
+    ended.map_err(failed(&format!("{verb} transaction of producer {producer} in {partition}")))
 }
 
 #[cfg(test)]
