@@ -16,6 +16,7 @@
 
 mod add_partitions;
 mod end_transaction;
+mod fate;
 pub mod hold;
 mod init_producer_id;
 mod invariants;
@@ -38,6 +39,7 @@ use milena_protocol::BrokenInvariant;
 use milena_protocol::control_record::TransactionResult;
 
 use crate::shard::{Millis, Moment, Outcome, ProducerIdAndEpoch, RecordContext, Shard, Ticket};
+use fate::History;
 use partitions::Partitions;
 use record::TransactionRecord;
 use request::{TransactionEffect, TransactionReply, TransactionRequest};
@@ -156,6 +158,7 @@ impl Shard for TransactionShard {
             }
             TransactionRequest::Describe { transactional_id } => self.describe(&transactional_id).immediate(),
             TransactionRequest::List(filter) => self.list(at.wall, &filter).immediate(),
+            TransactionRequest::FindFates(open) => self.find_fates(&open),
         }
     }
 
@@ -172,6 +175,7 @@ impl Shard for TransactionShard {
         match reply {
             TransactionReply::Error(error) => is_fatal(error),
             TransactionReply::Verified(errors) => errors.values().any(is_fatal),
+            TransactionReply::Fates(fates) => !fates.is_empty(),
             _ => false,
         }
     }
@@ -182,19 +186,24 @@ impl Shard for TransactionShard {
 
     fn apply(&mut self, _at: RecordContext, record: TransactionRecord) {
         let TransactionRecord { transactional_id, value } = record;
-        if let Some(before) = self.transactions.remove(&transactional_id) {
-            self.ages.remove(&transactional_id, &before);
+        let before = self.transactions.remove(&transactional_id);
+        if let Some(before) = &before {
+            self.ages.remove(&transactional_id, before);
             self.prepared_commits -= usize::from(before.state == TransactionState::PrepareCommit);
         }
         let Some(value) = value else { return };
         let status = value.transaction_status;
-        let Some(transaction) = Transaction::of(value) else {
+        let Some(mut transaction) = Transaction::of(value) else {
             tracing::warn!(
                 target: "kafka.coordinator.transaction",
                 "The coordinator ignores the transactional id {transactional_id}: its record in __transaction_state \
                  has the unknown status {status}"
             );
             return;
+        };
+        transaction.history = match &before {
+            Some(before) => History::after(before, &transaction),
+            None => History::of_oldest(&transaction),
         };
         self.ages.add(&transactional_id, &transaction);
         self.prepared_commits += usize::from(transaction.state == TransactionState::PrepareCommit);

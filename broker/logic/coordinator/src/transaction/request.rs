@@ -9,6 +9,7 @@ use kafka_protocol::messages::list_transactions_response::TransactionState as Li
 use milena_protocol::ProducerId;
 use milena_protocol::control_record::TransactionResult;
 
+pub use super::fate::{Fate, OpenTransaction};
 pub use super::list::{InvalidPattern, TransactionFilter};
 pub use super::partitions::Partitions;
 use crate::shard::ProducerIdAndEpoch;
@@ -74,6 +75,8 @@ pub enum TransactionRequest {
     Describe { transactional_id: Arc<str> },
     /// ListTransactions, for every partition that this broker leads.
     List(Arc<TransactionFilter>),
+    /// What has become of these transactions, for every partition that this broker leads.
+    FindFates(Arc<[OpenTransaction]>),
 }
 
 impl TransactionRequest {
@@ -105,6 +108,8 @@ pub enum TransactionReply {
     Described(DescribedTransaction),
     /// List: the transactions that pass the filter. The pattern is not applied yet.
     Listed(Vec<ListedTransaction>),
+    /// FindFates: the fates by their position in the request. A transaction of an unknown producer has none.
+    Fates(BTreeMap<usize, Fate>),
 }
 
 /// Work for the runtime. It begins once the records before it are committed.

@@ -8,6 +8,7 @@ use milena_protocol::types::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_TIMESTAMP};
 use milena_protocol::{ProducerEpoch, ProducerId, Timestamp};
 
 use super::EPOCH_BUMP_VERSION;
+use super::fate::History;
 use super::partitions::Partitions;
 use super::record::TransactionLogValue;
 use super::state::TransactionState;
@@ -23,6 +24,7 @@ pub(super) struct Transaction {
     pub(super) state: TransactionState,
     /// As in the log; while markers are written, without the partitions that have theirs.
     pub(super) value: TransactionLogValue,
+    pub(super) history: History,
 }
 
 impl Transaction {
@@ -30,7 +32,7 @@ impl Transaction {
     pub(super) fn of(value: TransactionLogValue) -> Option<Self> {
         let state = TransactionState::from_id(value.transaction_status)
             .filter(|state| !matches!(state, TransactionState::Dead | TransactionState::PrepareEpochFence))?;
-        Some(Self { state, value })
+        Some(Self { state, value, history: History::default() })
     }
 
     /// The previous epoch of the current producer, if a retry of InitProducerId may still use it (KIP-360).

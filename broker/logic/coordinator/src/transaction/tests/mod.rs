@@ -1,6 +1,7 @@
 //! Each rule of the coordinator in a sentence.
 
 mod driver;
+mod fates;
 mod model;
 
 use std::sync::Arc;
