@@ -24,6 +24,8 @@ pub enum AppendOrigin {
         transaction_version: i16,
         /// The coordinator's number of the transaction. A marker without one is never a duplicate.
         number: Option<i64>,
+        /// Whether a coordinator of Milena sends it. Such a marker waits while its producer's transaction is undecided.
+        is_of_coordinator: bool,
     },
     /// Records from the leader: offsets are kept.
     Replication,
@@ -31,7 +33,7 @@ pub enum AppendOrigin {
 
 impl AppendOrigin {
     /// A marker as Kafka's tools send it.
-    pub const PLAIN_MARKER: Self = Self::Marker { transaction_version: 0, number: None };
+    pub const PLAIN_MARKER: Self = Self::Marker { transaction_version: 0, number: None, is_of_coordinator: false };
 
     /// Whether a client sent the records.
     pub(crate) fn is_client(self) -> bool {

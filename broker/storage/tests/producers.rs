@@ -283,7 +283,7 @@ fn a_numbered_marker_is_a_duplicate_only_in_its_leader_epoch() {
         (1, 1, Some(0), 4),
     ] {
         let marker = EndTransactionMarker { result: TransactionResult::Abort, coordinator_epoch }.batch(1, 0, NOW);
-        let origin = AppendOrigin::Marker { transaction_version: 0, number };
+        let origin = AppendOrigin::Marker { transaction_version: 0, number, is_of_coordinator: true };
         assert_eq!(log.append_as_leader(marker, leader_epoch, origin, NOW).unwrap().first_offset, offset);
         // The number outlives the producer.
         log.expire_producers(NOW + 1);

@@ -19,6 +19,7 @@ mod context;
 mod fetched_partition;
 mod follower;
 mod in_sync;
+mod inherited;
 mod leader;
 mod log_tail;
 mod partition_core;
@@ -32,6 +33,10 @@ pub use batch_order::{BrokerRefusals, ConnectionRefusals, ReachedTopic, SentBatc
 pub use context::{Context, Settings};
 pub use fetched_partition::{FetchPosition, FetchedPartition};
 pub use follower::{FetchOutcome, FetchedBatches, FollowerAction, FollowerFetch};
+pub use inherited::{
+    InheritedTransaction, InheritedTransactions, Progress, TransactionStatus, UndecidedTransaction,
+    may_have_lost_marker,
+};
 pub use leader::ClientMetadata;
 pub use log_tail::log_tail;
 pub use partition_core::{Effects, PartitionCore};

@@ -32,6 +32,9 @@ pub enum AccessError {
     /// NOT_ENOUGH_REPLICAS, which producers retry: an earlier batch may still arrive.
     #[error("the batch is out of order: an earlier batch of the producer is expected first")]
     EarlierBatchExpected,
+    /// NOT_ENOUGH_REPLICAS, which producers and coordinators retry.
+    #[error("the marker of the producer's open transaction may be lost")]
+    UndecidedTransaction,
     /// OFFSET_OUT_OF_RANGE.
     #[error("the offset is out of range")]
     OffsetOutOfRange,

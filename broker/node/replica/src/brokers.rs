@@ -29,7 +29,9 @@ pub const HIGH_WATERMARKS: i16 = 0x4D42;
 pub const SCHEMA_LOG: i16 = 0x4D44;
 /// The API key of ReplicaCheck, which compares and repairs replicas.
 pub const REPLICA_CHECK: i16 = 0x4D45;
-const OWN_REQUESTS: [i16; 3] = [HIGH_WATERMARKS, SCHEMA_LOG, REPLICA_CHECK];
+/// The API key of TransactionFates, with which a leader asks the coordinators about its open transactions.
+pub const TRANSACTION_FATES: i16 = 0x4D4A;
+const OWN_REQUESTS: [i16; 4] = [HIGH_WATERMARKS, SCHEMA_LOG, REPLICA_CHECK, TRANSACTION_FATES];
 /// The version of ApiVersions that names the expected cluster and node (KIP-1242).
 const IDENTITY_VERSION: i16 = 5;
 

@@ -9,7 +9,9 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use milena_protocol::record_batch::{BatchHeader, BatchView, batches};
-use milena_protocol::types::{LeaderEpoch, NO_LEADER_EPOCH, NO_TIMESTAMP, Offset, Timestamp, TopicPartition};
+use milena_protocol::types::{
+    LeaderEpoch, NO_LEADER_EPOCH, NO_TIMESTAMP, Offset, ProducerId, Timestamp, TopicPartition,
+};
 
 use super::Log;
 use crate::append_origin::AppendOrigin;
@@ -126,6 +128,12 @@ impl Prepared {
         &self.records
     }
 
+    /// The header and the origin of a valid batch that belongs to a transaction, or ends one.
+    pub fn transactional(&self) -> Option<(BatchHeader, AppendOrigin)> {
+        let header = &self.validated.as_ref().ok()?.header;
+        header.attributes.is_transactional().then_some((*header, self.origin))
+    }
+
     /// The producer of a valid batch of a client, if it is idempotent.
     pub fn writer(&self) -> Option<TransactionalWriter> {
         let header = &self.validated.as_ref().ok()?.header;
@@ -170,6 +178,11 @@ impl Log {
     ) -> Result<Option<VerificationGuard>, ProducerStateError> {
         self.forget_source_producers();
         self.producers.begin_verification(writer, kind, self.log_end_offset, now)
+    }
+
+    /// The first offset of this producer's open transaction.
+    pub fn transaction_start(&self, producer_id: ProducerId) -> Option<Offset> {
+        self.producers.producer(producer_id)?.current_txn_first_offset
     }
 
     /// After an unclean election, a leader's log may end below the stop offset of its mirror. The leader must still
@@ -357,7 +370,7 @@ impl Log {
         }
         if let Some(marker) = marker {
             let (version, number) = match origin {
-                AppendOrigin::Marker { transaction_version, number } => (transaction_version, number),
+                AppendOrigin::Marker { transaction_version, number, .. } => (transaction_version, number),
                 _ => (0, None),
             };
             self.producers.check_marker(header, &marker, version)?;

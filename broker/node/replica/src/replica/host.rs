@@ -16,6 +16,7 @@ use tokio::sync::{Notify, watch};
 use super::followed::Following;
 use super::leader::handover::Handovers;
 use super::leader::in_sync_changes::InSyncChanges;
+use super::leader::inheriting::Inheriting;
 use super::log_dirs::Directory;
 use super::pending_reports::Unreported;
 use super::repair::integrity::IntegrityTable;
@@ -46,6 +47,8 @@ pub struct Host {
     pub has_pending_truncations: AtomicBool,
     /// The ISR changes that are to be sent to the controller.
     pub in_sync_changes: InSyncChanges,
+    /// The partitions that have begun a leader epoch with open transactions.
+    pub inheriting: Inheriting,
     /// Notified when a broker's registration changes. Acknowledgements may be waiting for a follower on that broker.
     pub brokers_changed: Notify,
     /// The topics that may need a report to the controller.
@@ -95,6 +98,7 @@ impl Host {
             flushes_by_time: AtomicBool::new(false),
             has_pending_truncations: AtomicBool::new(false),
             in_sync_changes: InSyncChanges::default(),
+            inheriting: Inheriting::default(),
             brokers_changed: Notify::new(),
             unreported: Unreported::default(),
             hanging_changed: Notify::new(),

@@ -5,5 +5,6 @@
 pub mod deferred_fetches;
 pub mod handover;
 pub mod in_sync_changes;
+pub mod inheriting;
 pub mod named_positions;
 pub mod waiting_followers;

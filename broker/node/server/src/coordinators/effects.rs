@@ -166,6 +166,7 @@ impl Effects {
                     transaction_version,
                     number: None,
                     leadership: None,
+                    is_of_coordinator: true,
                 });
             }
             let written = self.markers.write_all(markers.into_iter()).await;

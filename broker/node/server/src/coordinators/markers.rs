@@ -48,6 +48,8 @@ pub struct Marker<'a> {
     pub number: Option<i64>,
     /// The topic id and the leader epoch that a numbered marker is for. Any other leader does not know which numbers are written.
     pub leadership: Option<(Uuid, LeaderEpoch)>,
+    /// Whether a coordinator of Milena sends it. Only another marker ends a transaction that the leader holds.
+    pub is_of_coordinator: bool,
 }
 
 /// Writes markers into the partitions of this broker.
@@ -103,7 +105,8 @@ impl Markers {
     }
 
     async fn append(&self, marker: Marker<'_>) -> Result<Option<AckWait>, ResponseError> {
-        let Marker { topic, index, producer, end: marker, transaction_version, number, leadership } = marker;
+        let Marker { topic, index, producer, end: marker, transaction_version, number, leadership, is_of_coordinator } =
+            marker;
         let image = self.replicas.image();
         let topic = image.topics.by_name(topic).ok_or(ResponseError::UnknownTopicOrPartition)?;
         if !topic.partitions.contains_key(&index) {
@@ -114,7 +117,7 @@ impl Markers {
             return Err(ResponseError::NotLeaderOrFollower);
         }
 
-        let origin = AppendOrigin::Marker { transaction_version, number };
+        let origin = AppendOrigin::Marker { transaction_version, number, is_of_coordinator };
         let wait = if &*topic.name == OFFSETS_TOPIC {
             self.groups.end_transaction(index, leader_epoch, producer, marker, origin).await
         } else {
@@ -138,9 +141,9 @@ async fn committed(appended: Result<Option<AckWait>, ResponseError>, deadline: I
 
 fn to_response_error(error: &AppendFailure) -> ResponseError {
     match error {
-        AppendFailure::Partition(PartitionError::Refused(AccessError::NotEnoughReplicas)) => {
-            ResponseError::NotEnoughReplicas
-        }
+        AppendFailure::Partition(PartitionError::Refused(
+            AccessError::NotEnoughReplicas | AccessError::UndecidedTransaction,
+        )) => ResponseError::NotEnoughReplicas,
         AppendFailure::Partition(PartitionError::Refused(AccessError::Offline)) => ResponseError::KafkaStorageError,
         AppendFailure::Partition(PartitionError::Refused(AccessError::Mirrored | AccessError::MirrorStopping)) => {
             ResponseError::PolicyViolation

@@ -15,9 +15,11 @@
 mod batches;
 mod deferred;
 mod effects;
+mod fates;
 mod hold;
 mod led;
 mod loader;
+mod lost_markers;
 mod markers;
 mod membership;
 mod memory;
@@ -48,6 +50,8 @@ use tokio::sync::{mpsc, watch};
 use crate::auto_creation::AutoCreation;
 use crate::successors::Successors;
 use effects::Effects;
+use fates::Fates;
+use lost_markers::LostMarkers;
 use remote_brokers::RemoteBrokers;
 
 pub use deferred::Deferred;
@@ -79,6 +83,8 @@ pub struct Coordinators {
     pub share_groups: ShareGroups,
     /// Markers of transactions.
     pub markers: Arc<Markers>,
+    /// Asks the coordinators of all brokers about open transactions.
+    pub(crate) fates: Arc<Fates>,
     /// Ids for producers.
     pub producer_ids: Arc<ProducerIds>,
     /// Tells whether this broker still leads a partition.
@@ -160,6 +166,11 @@ impl Coordinators {
             live.settings().is_share_state_stored,
         );
         let markers = Markers::new(Arc::clone(replicas), Arc::clone(&groups), Arc::clone(&env.clock));
+        let fates = Arc::new(Fates {
+            replicas: Arc::clone(replicas),
+            transactions: Arc::clone(&transactions),
+            brokers: Arc::clone(&brokers),
+        });
         let (producer_ids, brokers) = (Arc::new(producer_ids), RemoteBrokers::new(brokers, Arc::clone(replicas)));
         Self {
             share_groups: ShareGroups { groups: Arc::clone(&groups), states: Arc::clone(&share_states) },
@@ -169,6 +180,7 @@ impl Coordinators {
             share_coordinator,
             share_states,
             markers,
+            fates,
             producer_ids,
             successors,
             brokers,
@@ -194,6 +206,8 @@ impl Coordinators {
         tokio::spawn(Arc::clone(&self.transactions).follow(controller.changes(), stop.clone()));
         tokio::spawn(Arc::clone(&self.share_coordinator).follow(controller.changes(), stop.clone()));
         tokio::spawn(Arc::clone(&self.share_coordinator).prune(stop.clone()));
+        let lost_markers = LostMarkers { fates: Arc::clone(&self.fates), markers: Arc::clone(&self.markers) };
+        tokio::spawn(lost_markers.serve(stop.clone()));
         if let Some(receiver) = self.initializations.lock().take() {
             tokio::spawn(self.share_groups.clone().serve(receiver, stop.clone()));
         }

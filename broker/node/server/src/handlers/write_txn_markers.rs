@@ -73,7 +73,16 @@ fn by_partition(marker: &WritableTxnMarker) -> Box<dyn Iterator<Item = Marker<'_
     Box::new(marker.topics.iter().flat_map(move |topic| {
         topic.partition_indexes.iter().enumerate().map(move |(position, &index)| {
             let leadership = topic.leader_epochs.get(position).map(|leader_epoch| (topic.topic_id, *leader_epoch));
-            Marker { topic: &topic.name, index, producer, end, transaction_version, number, leadership }
+            Marker {
+                topic: &topic.name,
+                index,
+                producer,
+                end,
+                transaction_version,
+                number,
+                leadership,
+                is_of_coordinator: number.is_some(),
+            }
         })
     }))
 }

@@ -89,6 +89,10 @@ impl Partition {
         let (mut log, leader_epoch) = locked?;
 
         self.admit(&log)?;
+        let transactional = prepared.transactional();
+        if let Some((header, origin)) = &transactional {
+            self.inherited.lock().admit(header, *origin)?;
+        }
         if let Some((writer, must_wait)) = prepared.writer().zip(expected.must_wait) {
             let gap = self.core.lock().gap_before(writer, log.last_sequence(writer.producer_id));
             if gap.is_some_and(must_wait) {
@@ -105,6 +109,11 @@ impl Partition {
         self.predict_write(&log, prepared.records(), now);
         let result = self.write(|| log.append_prepared(prepared, leader_epoch)).await;
         let info = self.on_appended(&mut log, result)?;
+        if let Some((header, _)) = &transactional
+            && header.attributes.is_control()
+        {
+            self.inherited.lock().on_marker(header.producer_id);
+        }
         let wait = check_position(&info, log_end_offset)
             .and_then(|()| self.acknowledgement(acks, info.last_offset + 1))
             .map_err(|broken| self.on_broken_invariant(&broken))?;

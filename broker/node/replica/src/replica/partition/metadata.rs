@@ -145,6 +145,9 @@ impl Partition {
             effects
         };
 
+        if let Some(leader_epoch) = effects.start_leader_epoch {
+            self.inherit_transactions(log, leader_epoch, registration);
+        }
         let begun = effects.start_leader_epoch.map_or(Ok(()), |leader_epoch| log.start_leader_epoch(leader_epoch));
         if let Some(high_watermark) = effects.high_watermark {
             log.on_high_watermark(high_watermark);

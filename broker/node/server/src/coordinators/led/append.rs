@@ -57,7 +57,9 @@ pub(super) fn is_too_large(error: &AppendFailure) -> bool {
 /// The client's error for a failed append to the coordinator's partition (`CoordinatorOperationExceptionHelper`).
 pub(super) fn to_response_error(error: &AppendFailure) -> ResponseError {
     match error {
-        AppendFailure::Partition(PartitionError::Refused(AccessError::NotEnoughReplicas))
+        AppendFailure::Partition(PartitionError::Refused(
+            AccessError::NotEnoughReplicas | AccessError::UndecidedTransaction,
+        ))
         | AppendFailure::Log(AppendError::DiskFull(_)) => ResponseError::CoordinatorNotAvailable,
         AppendFailure::Partition(_)
         | AppendFailure::Log(AppendError::Disk(_) | AppendError::Offline | AppendError::Corrupt(_)) => {

@@ -86,9 +86,10 @@ pub(crate) fn code_of_refusal(refusal: AccessError) -> ResponseError {
         AccessError::Offline => ResponseError::KafkaStorageError,
         AccessError::FencedLeaderEpoch => ResponseError::FencedLeaderEpoch,
         AccessError::UnknownLeaderEpoch => ResponseError::UnknownLeaderEpoch,
-        AccessError::NotEnoughReplicas | AccessError::EarlierBatchExpected | AccessError::MirrorStopping => {
-            ResponseError::NotEnoughReplicas
-        }
+        AccessError::NotEnoughReplicas
+        | AccessError::EarlierBatchExpected
+        | AccessError::UndecidedTransaction
+        | AccessError::MirrorStopping => ResponseError::NotEnoughReplicas,
         AccessError::NotEnoughReplicasAfterAppend => ResponseError::NotEnoughReplicasAfterAppend,
         AccessError::OffsetOutOfRange => ResponseError::OffsetOutOfRange,
         AccessError::OffsetNotAvailable | AccessError::Restoring => ResponseError::OffsetNotAvailable,

@@ -9,6 +9,7 @@
 //! | ClusterMirrors | DESCRIBE or ALTER on the cluster | JSON (`milena_mirror::api`) | JSON, or a message after an error |
 //! | SchemaLog | CLUSTER_ACTION | JSON and a batch (`registry/api.rs`) | JSON and batches |
 //! | ReplicaCheck | CLUSTER_ACTION | JSON (`milena_replica::scrubbing`) | JSON and batches |
+//! | TransactionFates | CLUSTER_ACTION | JSON (`coordinators/fates.rs`) | a byte for each transaction |
 //! | VerifyPartition | ALTER on the cluster, DESCRIBE on the topic | JSON (`milena_metrics::verification`) | JSON, or a message after an error |
 //! | RecoverPartitions | ALTER on the cluster, DESCRIBE on the topic | JSON (`milena_integrity::recovery::api`) | JSON, or a message after an error |
 //! | HoldCommits | WRITE on the transactional id `milena-backup` | `milena_coordinator::transaction::hold` | the same module |
@@ -25,7 +26,7 @@ use milena_metrics::activity::{
     self, Activity, BlockedLetters, Connection, QuarantineUsage, Subject, Tiering, TopicRates,
 };
 use milena_metrics::verification::{self, Scrubbing};
-use milena_replica::brokers::{HIGH_WATERMARKS, REPLICA_CHECK, SCHEMA_LOG};
+use milena_replica::brokers::{HIGH_WATERMARKS, REPLICA_CHECK, SCHEMA_LOG, TRANSACTION_FATES};
 use milena_replica::metrics::traffic::Counted;
 use milena_replica::scrubbing::recovery_api;
 use uuid::Uuid;
@@ -49,6 +50,7 @@ const REQUESTS: &[(i16, &str, own_audit::Begin)] = &[
     (milena_mirror::api::KEY, "ClusterMirrors", own_audit::cluster_mirrors),
     (SCHEMA_LOG, "SchemaLog", own_audit::not_audited),
     (REPLICA_CHECK, "ReplicaCheck", own_audit::not_audited),
+    (TRANSACTION_FATES, "TransactionFates", own_audit::not_audited),
     (verification::KEY, "VerifyPartition", own_audit::verify_partition),
     (recovery_api::KEY, "RecoverPartitions", own_audit::recover_partitions),
     (milena_mirror::restore::KEY, "RestoreTopic", own_audit::restore_topic),
@@ -73,6 +75,7 @@ pub(crate) async fn dispatch(context: Context<'_>, frame: Bytes) -> Reply {
             HIGH_WATERMARKS => with_code(high_watermarks(context, body)),
             SCHEMA_LOG => with_code(Box::pin(schema_log(context, body)).await),
             REPLICA_CHECK => with_code(Box::pin(replica_check(context, body)).await),
+            TRANSACTION_FATES => with_code(Box::pin(transaction_fates(context, body)).await),
             verification::KEY => match Box::pin(verify_partition(context, body)).await {
                 Ok(json) => (0, json),
                 Err((error, message)) => (error.code(), message.into_bytes()),
@@ -124,6 +127,11 @@ async fn schema_log(context: &Context<'_>, body: &[u8]) -> Result<Vec<u8>, Respo
 async fn replica_check(context: &Context<'_>, body: &[u8]) -> Result<Vec<u8>, ResponseError> {
     OnCluster::listed(ClusterAction).check(context)?;
     context.node.scrubber.serve(body).await
+}
+
+async fn transaction_fates(context: &Context<'_>, body: &[u8]) -> Result<Vec<u8>, ResponseError> {
+    OnCluster::listed(ClusterAction).check(context)?;
+    context.node.coordinators.fates.serve(body).await
 }
 
 async fn verify_partition(context: &Context<'_>, body: &[u8]) -> Result<Vec<u8>, (ResponseError, String)> {
