@@ -19,4 +19,4 @@ mod tests;
 
 pub use loss::{Loss, list_offsets};
 pub use plan::{Plan, Way};
-pub use replicas::{Condition, PartitionState, Replica, ReplicaLog};
+pub use replicas::{Condition, OpenTransaction, PartitionState, Replica, ReplicaLog};

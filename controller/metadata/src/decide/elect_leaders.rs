@@ -11,8 +11,9 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicN
 use kafka_protocol::protocol::StrBytes;
 use milena_protocol::TopicIdPartition;
 
+use crate::image::PartitionRegistration;
 use crate::partition_change::{Election, Event};
-use crate::planned_election::PlannedElection;
+use crate::planned_election::{PlannedElection, add_starting_brokers};
 use crate::record::Record;
 
 use super::leadership::{self, unclean_leader_election_enabled};
@@ -29,8 +30,16 @@ pub(super) fn decide(context: &Context<'_>, version: i16, request: &ElectLeaders
         Err(error) => (error.code, refuse_all(request, &error)),
     };
 
-    let response = ElectLeadersResponse::default().with_error_code(error_code).with_replica_election_results(results);
+    let mut response =
+        ElectLeadersResponse::default().with_error_code(error_code).with_replica_election_results(results);
+    let starting = context.image.brokers.iter().map(|broker| broker.id).filter(|id| is_starting(context, *id));
+    add_starting_brokers(request, &mut response, starting);
     Decision { records, response: Response::ElectLeaders(response) }
+}
+
+/// Whether a broker is registered and fenced, although its process has run within the last session timeout.
+fn is_starting(context: &Context<'_>, id: i32) -> bool {
+    context.log_reports.is_starting(id) && context.image.brokers.get(id).is_some_and(|broker| broker.fenced)
 }
 
 /// Returns the type of election, or the error for the whole request.
@@ -144,17 +153,17 @@ fn elect(
         return Err(ApiError::new(ResponseError::ElectionNotNeeded, message));
     }
 
-    let plan = elections.plan;
-    if plan.is_some_and(|plan| plan.leader_epoch != partition.leader_epoch) {
-        let message = "The partition has had another leader since the plan was made.";
-        return Err(ApiError::new(ResponseError::FencedLeaderEpoch, message));
+    let plan = elections.plan.as_ref();
+    if let Some(plan) = plan {
+        check_plan(context, partition, plan)?;
     }
+    let planned_leader = plan.map(|plan| plan.leader);
 
     // Only this request of an operator may elect a replica without a log while another may have records.
     let candidates = leadership::candidates(context, topic, partition_id, partition);
     let mut fallback = candidates.fallback();
     fallback.unclean = fallback.unclean.or_else(|| candidates.without_log());
-    if let Some(PlannedElection { leader, .. }) = plan
+    if let Some(leader) = planned_leader
         && (leadership::may_lead(context.image, partition, leader) || candidates.without_log() == Some(leader))
     {
         fallback.unclean = Some(leader);
@@ -162,7 +171,7 @@ fn elect(
 
     let event = Event::ElectionRequested(election);
     match leadership::change_with_fallback(context, topic, partition_id, partition, event, fallback) {
-        Some(record) if plan.is_some_and(|plan| plan.leader != record.leader) => {
+        Some(record) if planned_leader.is_some_and(|leader| leader != record.leader) => {
             Err(ApiError::new(ResponseError::EligibleLeadersNotAvailable, "The planned leader is not available."))
         }
         Some(record) => {
@@ -178,6 +187,25 @@ fn elect(
             "Eligible topic partition leaders are not available.",
         )),
     }
+}
+
+/// Refuses a plan that is outdated, or that passes over a log which its broker is about to report.
+fn check_plan(
+    context: &Context<'_>,
+    partition: &PartitionRegistration,
+    plan: &PlannedElection,
+) -> Result<(), ApiError> {
+    if plan.leader_epoch != partition.leader_epoch {
+        let message = "The partition has had another leader since the plan was made.";
+        return Err(ApiError::new(ResponseError::FencedLeaderEpoch, message));
+    }
+
+    let is_awaited = |id: &i32| is_starting(context, *id) && !plan.without.contains(id);
+    if let Some(id) = partition.replicas.iter().copied().find(is_awaited) {
+        let message = format!("Broker {id} is starting, and may have more records. Run the command again.");
+        return Err(ApiError::new(ResponseError::EligibleLeadersNotAvailable, message));
+    }
+    Ok(())
 }
 
 fn partition_result(partition_id: i32, error: Option<&ApiError>) -> PartitionResult {

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{PartitionState, Plan};
+use super::{Condition, PartitionState, Plan, Way};
 
 /// The API key of RecoverPartitions.
 pub const KEY: i16 = 0x4D47;
@@ -13,7 +13,8 @@ pub const KEY: i16 = 0x4D47;
 /// A RecoverPartitions request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// The partitions that have no leader, or an incomplete replica.
+    /// The partitions that have no leader, or an incomplete replica. Also those that this broker leads with
+    /// [undecided transactions](PartitionState::undecided), so a client asks all brokers.
     List,
     /// The replicas and the plan of one partition.
     Partition {
@@ -25,6 +26,9 @@ pub enum Request {
         partition: i32,
         /// Runs this plan, if it is still the partition's plan. `None` changes nothing.
         execute: Option<Plan>,
+        /// The brokers that the operator gives up although they are starting. The tool of the previous release sends
+        /// `None`, and gets [`Response::Failed`] instead of a plan that it cannot show.
+        without: Option<Vec<i32>>,
     },
 }
 
@@ -48,6 +52,27 @@ pub enum Response {
         /// Whether the partition needs another plan, although it has a leader.
         needs_next_plan: bool,
     },
-    /// A step has failed, for this reason.
+    /// There is no list or plan, or a step has failed, for this reason.
     Failed(String),
+}
+
+impl Response {
+    /// Adapts a response for the tool of the previous release, which would hide parts of a plan or fail to decode it.
+    #[must_use]
+    pub fn for_older_tool(mut self) -> Self {
+        let (Self::Planned(state, plan) | Self::Changed(state, plan)) = &mut self else { return self };
+        let Plan { way, loss, .. } = plan;
+        let remedy = "This tool cannot show the plan. Run the tool of the broker's release.";
+        if matches!(way, Way::AwaitStart(_) | Way::EndTransactions) {
+            return Self::Failed(format!("the way out is to {way}. {remedy}"));
+        }
+        if loss.has_conflict || !loss.undeleted.is_empty() {
+            return Self::Failed(format!("the way out is to {way}, which {loss}. {remedy}"));
+        }
+
+        for replica in state.replicas.iter_mut().filter(|replica| replica.condition == Condition::Starting) {
+            replica.condition = Condition::Unreadable("it is starting".to_owned());
+        }
+        self
+    }
 }

@@ -33,6 +33,8 @@ pub enum Way {
     /// This broker has not responded, so there is no plan yet.
     #[serde(rename = "AskAgain")]
     RequestAgain(i32),
+    /// This broker is starting, so there is no plan yet. The operator may give it up.
+    AwaitStart(i32),
     /// An unclean election of this broker.
     Elect(i32),
     /// This broker declares its corrupt or missing records lost. It is then elected, if the partition needs that.
@@ -50,6 +52,8 @@ pub enum Way {
     },
     /// A scrub has found different records, and only the operator can tell which are right.
     Compare,
+    /// The operator commits or aborts the transactions of [`PartitionState::undecided`].
+    EndTransactions,
 }
 
 impl Way {
@@ -64,6 +68,7 @@ impl fmt::Display for Way {
         match self {
             Way::Wait => write!(formatter, "wait for the automatic election or repair"),
             Way::RequestAgain(id) => write!(formatter, "wait until broker {id} responds or is fenced"),
+            Way::AwaitStart(id) => write!(formatter, "wait until broker {id} has started"),
             Way::Elect(id) => write!(formatter, "elect broker {id}"),
             Way::DeclareLost(id) => {
                 write!(formatter, "keep the log of broker {id}, and declare its corrupt or missing records lost")
@@ -74,6 +79,7 @@ impl fmt::Display for Way {
                 write!(formatter, "stop broker {leader}, and elect broker {successor}")
             }
             Way::Compare => write!(formatter, "compare the replicas' records, and choose the correct replica"),
+            Way::EndTransactions => write!(formatter, "end the open transactions"),
         }
     }
 }
@@ -103,16 +109,33 @@ impl Candidate {
 impl PartitionState {
     /// Returns the plan with the smallest loss.
     pub fn plan(&self) -> Plan {
+        if let Some(id) = self.first_in(&Condition::Silent) {
+            return self.without_loss(Way::RequestAgain(id));
+        }
+
         let plan = self.least_loss();
+        if plan.way == Way::Wait {
+            let has_undecided = self.undecided().is_some_and(|open| !open.is_empty());
+            return if has_undecided { self.without_loss(Way::EndTransactions) } else { plan };
+        }
+        if let Some(id) = self.first_in(&Condition::Starting) {
+            return self.without_loss(Way::AwaitStart(id));
+        }
+
         debug_assert_eq!(self.check(&plan), Ok(()));
         plan
     }
 
-    /// What must hold for a plan that a broker executes, whatever the replicas have reported.
+    /// What must hold for a plan, whatever the replicas have reported.
     fn check(&self, plan: &Plan) -> Result<(), BrokenInvariant> {
+        invariant!(
+            plan.loss.offsets().next().is_none() || self.logs().all(|(_, log)| !log.is_in_tier),
+            "{plan:?} gives up offsets before remote storage was asked for them"
+        );
+
         let (Way::Elect(id) | Way::DeclareLost(id)) = plan.way else { return Ok(()) };
         invariant!(
-            self.replicas.iter().all(|replica| replica.condition != Condition::Silent),
+            self.replicas.iter().all(|replica| !matches!(replica.condition, Condition::Silent | Condition::Starting)),
             "{plan:?} does not wait for a running broker that may have more records"
         );
         invariant!(
@@ -128,16 +151,14 @@ impl PartitionState {
     }
 
     fn least_loss(&self) -> Plan {
-        if let Some(silent) = self.replicas.iter().find(|replica| replica.condition == Condition::Silent) {
-            return self.without_loss(Way::RequestAgain(silent.id));
-        }
         let Some(history) = History::of(self) else { return self.without_any_log() };
         let Some(Candidate { way, loss, .. }) = self.best(&history) else {
             return self.without_loss(Way::Wait);
         };
 
         // The first attempt of a repair may still succeed. For example, a wrong index needs no other replica.
-        let is_repairing = |log: &ReplicaLog| (!log.is_online || !log.corrupt.is_empty()) && log.obstacle.is_none();
+        let is_first_attempt = |log: &ReplicaLog| (!log.is_online || !log.corrupt.is_empty()) && log.obstacle.is_none();
+        let is_repairing = |log: &ReplicaLog| is_first_attempt(log) || log.is_in_tier;
         let gives_up_offsets = loss.offsets().next().is_some();
         if way == Way::Wait || (gives_up_offsets && self.logs().any(|(_, log)| is_repairing(log))) {
             return self.without_loss(Way::Wait);

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use milena_metadata::log_report::LogTail;
 use milena_protocol::{LeaderEpoch, Offset};
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +22,9 @@ pub struct PartitionState {
     pub may_declare_lost: bool,
     /// In the order of the assignment.
     pub replicas: Vec<Replica>,
+    /// The offsets that remote storage has. A new leader continues after them, even if its own log is shorter.
+    #[serde(default)]
+    pub tiered: Range<Offset>,
 }
 
 /// One replica.
@@ -32,6 +36,9 @@ pub struct Replica {
     pub is_electable: bool,
     /// Whether it was in sync or eligible when the last record was committed.
     pub had_all_committed: bool,
+    /// The leader epoch of an unclean election or a declared loss that may have given up its committed records.
+    #[serde(default)]
+    pub given_up_in: Option<LeaderEpoch>,
     /// The state of its log, as its broker reports it.
     pub condition: Condition,
 }
@@ -41,6 +48,8 @@ pub struct Replica {
 pub enum Condition {
     /// Its broker is fenced or stopping.
     Down,
+    /// Its broker is fenced, but the active controller has heard from its process within the last session timeout.
+    Starting,
     /// Its broker counts as running, but has not responded.
     Silent,
     /// Its broker runs, and cannot read the log for this reason.
@@ -79,9 +88,38 @@ pub struct ReplicaLog {
     pub difference: Option<Difference>,
     /// Why its last repair failed. `None` if no repair has failed.
     pub obstacle: Option<String>,
+    /// Whether remote storage may have some of its corrupt batches. Its repair tries until the store says that it does not.
+    pub is_in_tier: bool,
+    /// The open transactions whose markers may be lost. Only a broker that has begun to lead knows them.
+    pub undecided: Option<Vec<OpenTransaction>>,
+}
+
+/// A transaction that blocks `read_committed` consumers, because its commit or abort marker may be lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenTransaction {
+    /// The id of its producer.
+    pub producer_id: i64,
+    /// The offset of its first record.
+    pub first_offset: Offset,
+    /// Whether a coordinator has responded about it. Otherwise it may still end without an operator.
+    pub is_checked: bool,
 }
 
 impl PartitionState {
+    /// Makes the plan go ahead without these brokers, if they are starting.
+    pub fn give_up(&mut self, brokers: &[i32]) {
+        for replica in &mut self.replicas {
+            if replica.condition == Condition::Starting && brokers.contains(&replica.id) {
+                replica.condition = Condition::Unreadable("it is starting, and you have given it up".to_owned());
+            }
+        }
+    }
+
+    /// The leader's open transactions whose markers may be lost. `None` if no broker has said that it leads.
+    pub fn undecided(&self) -> Option<&[OpenTransaction]> {
+        self.log_of(self.leader?)?.undecided.as_deref()
+    }
+
     /// The replicas whose logs were read.
     pub(super) fn logs(&self) -> impl DoubleEndedIterator<Item = (&Replica, &ReplicaLog)> {
         self.replicas.iter().filter_map(|replica| match &replica.condition {
@@ -90,7 +128,8 @@ impl PartitionState {
         })
     }
 
-    pub(super) fn log_of(&self, id: i32) -> Option<&ReplicaLog> {
+    /// The log of this broker, if it was read.
+    pub fn log_of(&self, id: i32) -> Option<&ReplicaLog> {
         self.logs().find(|(replica, _)| replica.id == id).map(|(_, log)| log)
     }
 
@@ -99,6 +138,11 @@ impl PartitionState {
         let has_older_metadata = self.logs().any(|(_, log)| log.stale == Some(Stale::OlderMetadata));
         self.logs()
             .filter(move |(replica, log)| replica.had_all_committed && log.stale.is_none() && !has_older_metadata)
+    }
+
+    /// The first broker whose replica is in this condition.
+    pub(super) fn first_in(&self, condition: &Condition) -> Option<i32> {
+        self.replicas.iter().find(|replica| replica.condition == *condition).map(|replica| replica.id)
     }
 
     /// The brokers whose replicas may have records, but cannot be read.
@@ -114,9 +158,14 @@ impl ReplicaLog {
         self.is_online && self.corrupt.is_empty() && self.lost_head.is_empty() && self.difference.is_none()
     }
 
-    /// The leader epoch of its last record.
+    /// The leader epoch of its last record. A log whose records are all deleted keeps that epoch.
     pub fn last_epoch(&self) -> Option<LeaderEpoch> {
-        self.epochs.before(self.offsets.end).map(|(epoch, _)| epoch)
+        self.tail().last_epoch()
+    }
+
+    /// The end of the log, as its broker reports it for an election.
+    pub(super) fn tail(&self) -> LogTail {
+        LogTail::new(self.offsets.end, self.epochs.0.iter().copied()).with_high_watermark(self.high_watermark)
     }
 
     /// The offset up to which both logs have the same history. Epochs that are unknown never count as equal.

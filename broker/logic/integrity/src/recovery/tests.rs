@@ -63,9 +63,17 @@ fn log(records: &[LeaderEpoch], high_watermark: Offset, corrupt: Option<Offset>)
 }
 
 fn leaderless(conditions: impl IntoIterator<Item = Condition>) -> PartitionState {
-    let replica = |(id, condition)| Replica { id, is_electable: false, had_all_committed: true, condition };
+    let replica =
+        |(id, condition)| Replica { id, is_electable: false, had_all_committed: true, given_up_in: None, condition };
     let replicas = (1..).zip(conditions).map(replica).collect();
-    PartitionState { leader: None, last_leader: Some(1), leader_epoch: 4, may_declare_lost: true, replicas }
+    PartitionState {
+        leader: None,
+        last_leader: Some(1),
+        leader_epoch: 4,
+        may_declare_lost: true,
+        replicas,
+        tiered: 0..0,
+    }
 }
 
 /// Three disks after an outage, with each end of the committed records and each lag of the high watermarks.
@@ -158,7 +166,7 @@ fn an_intact_log_wins_unless_it_is_known_to_lose_more() {
     for (corrupt, high_watermark, way, committed, unconfirmed) in cases {
         let logs = [log(&HISTORY, high_watermark, Some(corrupt)), log(&HISTORY[..2], 2, None)];
         let plan = leaderless(logs.map(Condition::Read)).plan();
-        assert_eq!((plan.way, plan.loss), (way, Loss { committed, unconfirmed, is_unknown: false }));
+        assert_eq!((plan.way, plan.loss), (way, Loss { committed, unconfirmed, ..Loss::default() }));
     }
 }
 

@@ -32,6 +32,8 @@ pub(super) enum Operation {
     Note(Record),
     /// A comparison has found that the replica differs from the leader, or that it does not.
     Differs(bool),
+    /// The replica lacks these offsets, which `milena repair` has removed on the sender's broker, and a third replica has them.
+    Removed(Vec<Range<Offset>>),
     /// Pauses the log's cleaner, under this random id. The hold expires unless it is renewed.
     Hold(u64),
     Renew(u64),

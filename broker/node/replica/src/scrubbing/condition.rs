@@ -3,13 +3,14 @@
 use std::iter::successors;
 use std::sync::Arc;
 
-use milena_integrity::recovery::{Condition, ReplicaLog};
+use milena_integrity::recovery::{Condition, OpenTransaction, ReplicaLog};
 use milena_integrity::{Epochs, Stale};
 use milena_protocol::{LeaderEpoch, TopicIdPartition, TopicPartition};
 use milena_storage::LogReader;
 
 use super::api::Urgency;
 use super::scrubber::Scrubber;
+use crate::replica::partition::Partition;
 use crate::replica::repair::integrity::Findings;
 
 /// Maximum leader epochs in a response.
@@ -32,6 +33,7 @@ impl Scrubber {
                     high_watermark: partition.high_watermark(),
                     is_online: !partition.is_offline(),
                     is_synced: partition.is_marked_synced(),
+                    undecided: partition.leader_epoch().map(|_| undecided(&partition)),
                     ..ReplicaLog::default()
                 };
                 Ok((reader, log))
@@ -45,7 +47,7 @@ impl Scrubber {
         };
 
         let described = match opened {
-            Ok((reader, log)) => self.add_findings(reader, log, findings).await,
+            Ok((reader, log)) => self.add_findings(partition_id, reader, log, findings).await,
             Err(reason) => Err(reason),
         };
         described.map_or_else(Condition::Unreadable, Condition::Read)
@@ -79,6 +81,7 @@ impl Scrubber {
     /// Reads the corrupt segments, because a plan depends on which of their batches are lost.
     async fn add_findings(
         &self,
+        partition_id: TopicIdPartition,
         reader: Arc<LogReader>,
         log: ReplicaLog,
         Findings { integrity, obstacle, .. }: Findings,
@@ -95,6 +98,7 @@ impl Scrubber {
         Ok(ReplicaLog {
             epochs: last_epochs(&reader),
             is_compacted: reader.is_compacted(),
+            is_in_tier: self.may_restore_from_tier(partition_id, &reader, &corrupt),
             corrupt,
             lost_head: integrity.lost_head,
             stale: integrity.stale,
@@ -103,6 +107,18 @@ impl Scrubber {
             ..log
         })
     }
+}
+
+fn undecided(partition: &Partition) -> Vec<OpenTransaction> {
+    let mut open = Vec::new();
+    for it in partition.undecided_transactions() {
+        open.push(OpenTransaction {
+            producer_id: it.producer_id,
+            first_offset: it.first_offset,
+            is_checked: it.is_checked,
+        });
+    }
+    open
 }
 
 pub(super) fn last_epochs(reader: &LogReader) -> Epochs {

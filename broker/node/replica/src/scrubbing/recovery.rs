@@ -1,8 +1,9 @@
 //! Serves `milena recover-partitions`: queries the replicas of a partition, calls [`PartitionState::plan`], and
 //! executes the plan.
 //!
-//! An accepted plan is executed only if it still equals the current plan. The controller checks an election again, and
-//! a replica checks its own loss again.
+//! Lists and plans are made from metadata that the active controller has just confirmed. An accepted plan is executed
+//! only if it still equals the current plan. The controller checks an election again, and a replica checks its own loss
+//! again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,21 +14,35 @@ use milena_integrity::Stale;
 use milena_integrity::recovery::api::{Request, Response};
 use milena_integrity::recovery::{Condition, PartitionState, Plan, Replica, Way};
 use milena_metadata::PartitionRegistration;
-use milena_metadata::planned_election::PlannedElection;
+use milena_metadata::planned_election::{PlannedElection, request_starting_brokers, starting_brokers};
 use milena_protocol::{TopicIdPartition, TopicPartition};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::api::{CheckResponse, Job};
 use super::kafka_commands;
 use super::scrubber::Scrubber;
 
+/// How long the active controller may take to confirm the metadata. It covers an election in the quorum.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a replica may take to come back online after it has declared records lost.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a new leader may take to ask the coordinators about its open transactions.
+const TRANSACTIONS_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+const UNCONFIRMED: &str = "the active controller has not confirmed the metadata, so it may be outdated";
 
 fn is_waiting(partition: &PartitionRegistration) -> bool {
     !partition.has_leader() || !partition.integrity.incomplete.is_empty()
+}
+
+/// The partition that an operator recovers.
+struct Recovery {
+    partition_id: TopicIdPartition,
+    name: TopicPartition,
+    /// The brokers that the operator has given up.
+    without: Vec<i32>,
 }
 
 impl Scrubber {
@@ -37,14 +52,20 @@ impl Scrubber {
     /// Kafka's code, and a message.
     pub async fn recover_for_client(self: &Arc<Self>, request: Request) -> Result<Response, (ResponseError, String)> {
         if self.node.image().is_joined() {
+            // Kafka's controller confirms the metadata with its response to a heartbeat.
+            let is_confirmed = self.node.confirms_metadata().await;
             return match kafka_commands::for_leaderless(&self.node.image()) {
                 Some(commands) => Err((ResponseError::UnsupportedVersion, commands)),
+                None if !is_confirmed => Ok(Response::Failed(UNCONFIRMED.to_owned())),
                 None if request == Request::List => Ok(Response::Waiting(Vec::new())),
                 None => Err((ResponseError::UnsupportedVersion, "Every partition has a leader.".to_owned())),
             };
         }
-        let Request::Partition { id, topic, partition, execute } = request else {
-            return Ok(Response::Waiting(self.waiting_partitions()));
+        let Request::Partition { id, topic, partition, execute, without } = request else {
+            return Ok(match self.confirm_metadata().await {
+                Ok(_) => Response::Waiting(self.waiting_partitions()),
+                Err(reason) => Response::Failed(reason),
+            });
         };
 
         let image = self.node.image();
@@ -55,16 +76,34 @@ impl Scrubber {
         let name = TopicPartition { topic: Arc::clone(&found.name), partition };
 
         let this = Arc::clone(self);
-        let work = async move { this.recover(partition_id, &name, execute).await.unwrap_or_else(Response::Failed) };
+        let work = async move {
+            let is_from_older_tool = without.is_none();
+            let recovery = Recovery { partition_id, name, without: without.unwrap_or_default() };
+            let response = this.recover(&recovery, execute).await.unwrap_or_else(Response::Failed);
+            if is_from_older_tool { response.for_older_tool() } else { response }
+        };
         let response = self.recoveries.wait(id, Box::pin(work)).await;
         let response = response.map_err(|busy| (ResponseError::RequestTimedOut, busy.to_string()))?;
         Ok(response.unwrap_or(Response::Running))
     }
 
+    /// Waits until this broker has all metadata that is committed now. Returns the starting brokers.
+    async fn confirm_metadata(&self) -> Result<Vec<i32>, String> {
+        let request = request_starting_brokers(CONFIRM_TIMEOUT.as_millis() as i32);
+        match timeout(CONFIRM_TIMEOUT, Box::pin(self.node.submit(request, CONFIRM_TIMEOUT))).await {
+            Ok(Ok(response)) => Ok(starting_brokers(&response)),
+            _ => Err(UNCONFIRMED.to_owned()),
+        }
+    }
+
     fn waiting_partitions(&self) -> Vec<(String, Vec<i32>)> {
         let mut topics = Vec::new();
         for topic in self.node.image().topics.iter() {
-            let waiting = topic.partitions.iter().filter(|(_, partition)| is_waiting(partition));
+            let has_undecided = |index: i32| {
+                let hosted = self.node.replicas.hosted(TopicIdPartition::new(topic.id, index));
+                hosted.is_some_and(|partition| !partition.undecided_transactions().is_empty())
+            };
+            let waiting = topic.partitions.iter().filter(|(index, it)| is_waiting(it) || has_undecided(**index));
             let indexes: Vec<i32> = waiting.map(|(index, _)| *index).collect();
             if !indexes.is_empty() {
                 topics.push((topic.name.to_string(), indexes));
@@ -78,6 +117,7 @@ impl Scrubber {
         self: &Arc<Self>,
         partition_id: TopicIdPartition,
     ) -> Result<PartitionState, String> {
+        self.confirm_metadata().await?;
         let image = self.node.image();
         let partition = image
             .topics
@@ -93,23 +133,42 @@ impl Scrubber {
                 log.stale.get_or_insert(Stale::Unconfirmed);
             }
 
-            // An added replica is also remembered if it has left the ISR long ago.
-            let was_in_sync = partition.counts_on(id) && !partition.adding_replicas.contains(&id);
             Replica {
                 id,
                 is_electable: if partition.isr.is_empty() { &partition.elr } else { &partition.isr }.contains(&id),
-                had_all_committed: was_in_sync || partition.last_known_leader() == Some(id),
+                had_all_committed: partition.had_all_committed(id),
+                given_up_in: partition.given_up_in(id),
                 condition,
             }
         };
 
+        let mut replicas = join_all(partition.replicas.iter().map(|id| replica(*id))).await;
+
+        // Reading corrupt segments may take minutes, so a broker may even have finished its startup by now.
+        if replicas.iter().any(|replica| replica.condition == Condition::Down) {
+            let starting = self.confirm_metadata().await?;
+            for replica in replicas.iter_mut().filter(|replica| replica.condition == Condition::Down) {
+                if starting.contains(&replica.id) || self.node.image().brokers.is_active(replica.id) {
+                    replica.condition = Condition::Starting;
+                }
+            }
+        }
+
+        let tier = image.tiers.get(partition_id.topic_id, partition_id.partition);
         Ok(PartitionState {
             leader: partition.has_leader().then_some(partition.leader),
             last_leader: partition.last_known_leader(),
             leader_epoch: partition.leader_epoch,
             may_declare_lost: true,
-            replicas: join_all(partition.replicas.iter().map(|id| replica(*id))).await,
+            replicas,
+            tiered: if tier.is_on() { tier.start..tier.end() } else { 0..0 },
         })
+    }
+
+    async fn state_for(self: &Arc<Self>, recovery: &Recovery) -> Result<PartitionState, String> {
+        let mut state = self.partition_state(recovery.partition_id).await?;
+        state.give_up(&recovery.without);
+        Ok(state)
     }
 
     async fn condition_of(self: &Arc<Self>, broker: i32, partition_id: TopicIdPartition) -> Condition {
@@ -122,13 +181,9 @@ impl Scrubber {
         }
     }
 
-    async fn recover(
-        self: &Arc<Self>,
-        partition_id: TopicIdPartition,
-        name: &TopicPartition,
-        execute: Option<Plan>,
-    ) -> Result<Response, String> {
-        let state = self.partition_state(partition_id).await?;
+    async fn recover(self: &Arc<Self>, recovery: &Recovery, execute: Option<Plan>) -> Result<Response, String> {
+        let partition_id = recovery.partition_id;
+        let state = self.state_for(recovery).await?;
         let mut plan = state.plan();
         // A broker that does not respond matters only if the partition waits.
         let image = self.node.image();
@@ -136,7 +191,8 @@ impl Scrubber {
             .topics
             .partition_by_id(partition_id.topic_id, partition_id.partition)
             .is_some_and(|it| is_waiting(it));
-        if matches!(plan.way, Way::RequestAgain(_)) && !waits {
+        let has_undecided = state.undecided().is_some_and(|open| !open.is_empty());
+        if matches!(plan.way, Way::RequestAgain(_)) && !waits && !has_undecided {
             plan.way = Way::Wait;
         }
 
@@ -146,22 +202,38 @@ impl Scrubber {
         }
 
         let steps = match plan.way {
-            Way::Elect(leader) => vec![self.elect(name, &plan, leader).await?],
+            Way::Elect(leader) => vec![self.elect(recovery, &plan, leader).await?],
             Way::DeclareLost(broker) => {
                 let mut steps = self.declare_lost(partition_id, broker).await?;
-                steps.extend(self.elect_after_loss(partition_id, name, &plan, broker).await);
+                steps.extend(self.elect_after_loss(recovery, &plan, broker).await);
                 steps
             }
             way => return Err(format!("only the operator can take this way out: {way}")),
         };
 
         // An elected log may lack its oldest records, which only the next plan gives up.
-        let after = self.partition_state(partition_id).await?;
-        Ok(Response::Done { steps, leader: after.leader, needs_next_plan: after.plan().way.is_executable() })
+        let after = self.state_after(recovery).await.map_err(|reason| format!("the plan has run, but {reason}"))?;
+        let next = after.plan().way;
+        let needs_next_plan = next.is_executable() || matches!(next, Way::AwaitStart(_) | Way::EndTransactions);
+        Ok(Response::Done { steps, leader: after.leader, needs_next_plan })
     }
 
-    async fn elect(&self, name: &TopicPartition, plan: &Plan, leader: i32) -> Result<String, String> {
-        let election = PlannedElection { leader_epoch: plan.leader_epoch, leader };
+    /// The state after a plan has run. Waits briefly until the leader knows which transactions need an operator.
+    async fn state_after(self: &Arc<Self>, recovery: &Recovery) -> Result<PartitionState, String> {
+        let deadline = Instant::now() + TRANSACTIONS_TIMEOUT;
+        loop {
+            let state = self.state_for(recovery).await?;
+            let is_known = state.undecided().is_some_and(|open| open.iter().all(|it| it.is_checked));
+            if is_known || state.leader.is_none() || Instant::now() >= deadline {
+                return Ok(state);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn elect(&self, recovery: &Recovery, plan: &Plan, leader: i32) -> Result<String, String> {
+        let Recovery { name, without, .. } = recovery;
+        let election = PlannedElection { leader_epoch: plan.leader_epoch, leader, without: without.clone() };
         let request = election.request(&name.topic, name.partition, ELECTION_TIMEOUT.as_millis() as i32);
         let response = Box::pin(self.node.submit(request, ELECTION_TIMEOUT)).await;
         let response = response.map_err(|error| format!("the controller has not confirmed the election: {error}"))?;
@@ -188,16 +260,10 @@ impl Scrubber {
     }
 
     /// Waits for a leader. Elects `broker` if that loses no more than the operator has accepted.
-    async fn elect_after_loss(
-        self: &Arc<Self>,
-        partition_id: TopicIdPartition,
-        name: &TopicPartition,
-        accepted: &Plan,
-        broker: i32,
-    ) -> Option<String> {
+    async fn elect_after_loss(self: &Arc<Self>, recovery: &Recovery, accepted: &Plan, broker: i32) -> Option<String> {
         let deadline = Instant::now() + RETURN_TIMEOUT;
         while Instant::now() < deadline {
-            let state = self.partition_state(partition_id).await.ok()?;
+            let state = self.state_for(recovery).await.ok()?;
             let is_back =
                 |it: &Replica| it.id == broker && matches!(&it.condition, Condition::Read(log) if log.is_online);
             if state.replicas.iter().any(is_back) {
@@ -208,7 +274,7 @@ impl Scrubber {
                 let plan = state.plan();
                 if plan.way == Way::Elect(broker)
                     && accepted.loss.covers(&plan.loss)
-                    && let Ok(step) = self.elect(name, &plan, broker).await
+                    && let Ok(step) = self.elect(recovery, &plan, broker).await
                 {
                     return Some(step);
                 }

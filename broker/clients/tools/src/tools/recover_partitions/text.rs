@@ -1,12 +1,21 @@
 //! The output of `milena recover-partitions`.
 
-use milena_client::recovery::{Condition, Difference, Replica, ReplicaLog, Response, Way, list_offsets};
+use milena_client::recovery::{
+    Condition, Difference, OpenTransaction, Replica, ReplicaLog, Response, Way, list_offsets,
+};
 use milena_protocol::TopicPartition;
 
 use super::Waiting;
 
 pub(super) const CHANGED: &str =
     "The situation has changed since that plan, so nothing was changed. The new plan is above.";
+pub(super) const NOT_NEEDED: &str = "It no longer needs this plan. Another operator or the controller may have acted.";
+pub(super) const NO_QUORUM: &str =
+    "The controllers may have no quorum. Start a majority of them. To see which are missing, run milena doctor.";
+pub(super) const NO_PLANNER: &str = "No broker can make a plan. If the brokers run Apache Kafka, the last resort is \
+    kafka-leader-election.sh --election-type unclean.";
+pub(super) const INCOMPLETE_LIST: &str =
+    "The other brokers know of no waiting partition. Run this command again when these brokers respond or are fenced.";
 
 /// A partition with its replicas, its plan, and the steps that only the operator can take.
 pub(super) fn details(Waiting { name, state, plan }: &Waiting) -> String {
@@ -27,6 +36,9 @@ pub(super) fn details(Waiting { name, state, plan }: &Waiting) -> String {
     match plan.way {
         Way::DeclareLost(id) if state.leader == Some(id) && !plan.start_first.is_empty() => {
             lines.push("The partition may lose its leader meanwhile, and then needs another plan.".to_owned());
+        }
+        Way::EndTransactions => {
+            lines.extend(state.undecided().unwrap_or_default().iter().flat_map(|open| transaction(name, open)));
         }
         way => lines.extend(steps(name, way)),
     }
@@ -82,19 +94,46 @@ pub(super) fn outcome(name: &TopicPartition, response: &Response) -> String {
 
 /// Whether the plan's loss applies to this recovery option.
 fn has_loss(way: Way) -> bool {
-    !matches!(way, Way::Wait | Way::RequestAgain(_) | Way::StartBrokers | Way::Compare)
+    way.is_executable() || matches!(way, Way::RepairOffline(_) | Way::StopLeader { .. })
+}
+
+/// Why a transaction is open, and the commands that end it.
+fn transaction(TopicPartition { topic, partition }: &TopicPartition, open: &OpenTransaction) -> [String; 4] {
+    let OpenTransaction { producer_id, first_offset, is_checked } = open;
+    let reason = if *is_checked {
+        "Its coordinator cannot prove how it ended."
+    } else {
+        "No coordinator has responded about it. Start all brokers first."
+    };
+    let command = |action: &str| {
+        format!(
+            "  milena transactions --bootstrap-server HOST:PORT {action} --topic {topic} --partition {partition} \
+             --start-offset {first_offset}"
+        )
+    };
+    [
+        format!(
+            "The transaction of producer {producer_id} is open since offset {first_offset}, and its commit or abort \
+             marker may be lost. {reason}"
+        ),
+        "Find out from the application whether it was committed, and run one of:".to_owned(),
+        command("commit"),
+        command("abort"),
+    ]
 }
 
 fn steps(TopicPartition { topic, partition }: &TopicPartition, way: Way) -> Option<String> {
     let step = match way {
-        Way::Wait | Way::Elect(_) | Way::DeclareLost(_) | Way::StartBrokers => return None,
+        Way::Wait | Way::Elect(_) | Way::DeclareLost(_) | Way::StartBrokers | Way::EndTransactions => return None,
         Way::RequestAgain(id) => {
             format!("Run this command again. If broker {id} still does not respond, stop it first.")
         }
+        Way::AwaitStart(id) => {
+            format!("Run this command again when it has. If it never starts, give it up with: --without-broker {id}")
+        }
         Way::RepairOffline(id) => format!(
             "Stop broker {id}, run \"milena repair LOG_DIR/{topic}-{partition} --yes\" on its machine, and start it \
-             again. Then run this command again. If a broker returns later with the removed records, copy them back with: \
-             milena verify --bootstrap-server HOST:PORT --topic {topic} --partition {partition} --prefer BROKER"
+             again. Then run this command again. A replica that returns with these records restores them."
         ),
         Way::StopLeader { leader, successor } => format!(
             "Stop broker {leader}, run this command again, and start broker {leader} once broker {successor} leads."
@@ -110,6 +149,7 @@ fn steps(TopicPartition { topic, partition }: &TopicPartition, way: Way) -> Opti
 fn replica(Replica { id, condition, .. }: &Replica) -> String {
     let text = match condition {
         Condition::Down => "down".to_owned(),
+        Condition::Starting => "starting, or stopped a moment ago".to_owned(),
         Condition::Silent => "no response".to_owned(),
         Condition::Unreadable(reason) => format!("cannot be read: {reason}"),
         Condition::WithoutLogDir => "its log dir is missing".to_owned(),
