@@ -6,7 +6,7 @@ use super::*;
 
 impl Cluster {
     /// Returns the exit code and the output.
-    fn recover(&self, options: &str) -> (i32, String) {
+    pub(super) fn recover(&self, options: &str) -> (i32, String) {
         let ran = self.try_run(&format!("recover-partitions {options}"));
         (ran.code.unwrap(), ran.stdout + &ran.stderr)
     }
@@ -21,12 +21,12 @@ impl Cluster {
 }
 
 /// The options that a run without `--yes` offers. Warnings about the dead broker may follow them.
-fn offered(plan: &str) -> &str {
+pub(super) fn offered(plan: &str) -> &str {
     let options = plan.lines().find_map(|line| line.split_once("repeat this command with: "));
     options.unwrap_or_else(|| panic!("{plan}")).1
 }
 
-fn check_says(said: &str, texts: &[&str]) {
+pub(super) fn check_says(said: &str, texts: &[&str]) {
     for text in texts {
         assert!(said.contains(text), "\"{text}\" is missing in: {said}");
     }

@@ -15,6 +15,8 @@ mod loss;
 mod plan;
 mod replicas;
 #[cfg(test)]
+mod sweep;
+#[cfg(test)]
 mod tests;
 
 pub use loss::{Loss, list_offsets};

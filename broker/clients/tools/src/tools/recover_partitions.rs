@@ -149,8 +149,8 @@ async fn list(client: &mut Client, only: Option<&str>) -> Result<Listed, End> {
 
     match (planner, refusal) {
         (Some(broker), _) => Ok(Listed { broker, names: waiting.into_iter().collect(), failures }),
+        (None, _) if is_unconfirmed => Err(End::failed(format!("{}\n{}", failures.join("\n"), text::NO_QUORUM))),
         (None, Some(refusal)) => Err(End::failed(refusal)),
-        (None, None) if is_unconfirmed => Err(End::failed(format!("{}\n{}", failures.join("\n"), text::NO_QUORUM))),
         (None, None) if failures.is_empty() => Err(End::failed(text::NO_PLANNER)),
         (None, None) => Err(End::failed(format!("No broker can make a plan.\n{}", failures.join("\n")))),
     }

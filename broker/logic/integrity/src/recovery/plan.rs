@@ -216,8 +216,12 @@ impl PartitionState {
     /// The lost oldest records of `log` that no other replica can restore.
     fn unrestorable_head(&self, log: &ReplicaLog) -> Range<Offset> {
         let lost = &log.lost_head;
-        let overlapping = self.logs().filter(|(_, other)| other.offsets.contains(&lost.end));
-        lost.start..overlapping.map(|(_, other)| other.offsets.start).fold(lost.end, Offset::min)
+        let overlapping = self.logs().map(|(_, other)| other).filter(|other| other.offsets.contains(&lost.end));
+        let intact_from = |other: &ReplicaLog| {
+            let corrupt = other.corrupt.iter().filter(|it| it.start < lost.end);
+            corrupt.map(|it| it.end).fold(other.offsets.start, Offset::max)
+        };
+        lost.start..overlapping.map(intact_from).fold(lost.end, Offset::min)
     }
 
     fn ways_with_leader(&self, history: &History<'_>, leader: i32) -> Vec<Candidate> {

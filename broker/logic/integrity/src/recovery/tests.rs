@@ -198,6 +198,27 @@ fn a_replica_that_cannot_be_read_is_not_empty() {
 }
 
 #[test]
+fn the_tool_of_the_previous_release_gets_no_plan_that_it_cannot_show() {
+    let for_older_tool = |state: &PartitionState, plan| api::Response::Planned(state.clone(), plan).for_older_tool();
+    let state = leaderless([Condition::Down, Condition::Read(log(&HISTORY, 4, None))]);
+    let plan = state.plan();
+    assert_eq!(for_older_tool(&state, plan.clone()), api::Response::Planned(state.clone(), plan.clone()));
+
+    let undeleted = std::iter::once(0..2).collect();
+    for unknown in [
+        Plan { way: Way::AwaitStart(1), ..plan.clone() },
+        Plan { way: Way::EndTransactions, ..plan.clone() },
+        Plan { loss: Loss { has_conflict: true, ..Loss::default() }, ..plan.clone() },
+        Plan { loss: Loss { undeleted, ..Loss::default() }, ..plan.clone() },
+    ] {
+        assert!(matches!(for_older_tool(&state, unknown), api::Response::Failed(_)));
+    }
+
+    let response = for_older_tool(&leaderless([Condition::Starting]), Plan { way: Way::Wait, ..plan });
+    assert!(matches!(response, api::Response::Planned(state, _) if state.first_in(&Condition::Starting).is_none()));
+}
+
+#[test]
 fn an_incomplete_leader_gives_records_up_only_if_no_follower_can_take_over() {
     let corrupt = ReplicaLog { is_online: true, ..log(&HISTORY[..3], 3, Some(0)) };
     let beheaded = ReplicaLog { offsets: 2..3, lost_head: 0..2, ..log(&HISTORY[..3], 3, None) };
