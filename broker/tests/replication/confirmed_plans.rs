@@ -88,6 +88,7 @@ fn without_a_quorum_the_command_fails_and_says_why() {
 
     let runs = ["recover-partitions", "recover-partitions --topic t --partition 0"]
         .map(|words| cluster.command(words).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn());
+    cluster.doctor_says(&["quorum-lost", "broker 1", "broker 2"]);
     for run in runs {
         let output = run.unwrap().wait_with_output().unwrap();
         assert_eq!(output.status.code(), Some(1), "{output:?}");
@@ -97,6 +98,16 @@ fn without_a_quorum_the_command_fails_and_says_why() {
 
     cluster.start_all();
     until("no partition waits", || (cluster.recover("") == (0, "No partition is waiting.\n".to_owned())).then_some(()));
+}
+
+/// The metadata still names the dead broker as the leader, so only its missing list shows that the partition may wait.
+#[test]
+fn a_dead_broker_that_is_not_fenced_yet_fails_the_command() {
+    let mut cluster = four_brokers("broker.session.timeout.ms=600000");
+    cluster.create_partitions(TOPIC, 1, &[FOURTH]);
+    cluster.kill(FOURTH);
+    let (code, said) = cluster.recover("");
+    assert!(code == 1 && said.contains("Broker 4 did not list the partitions"), "{said}");
 }
 
 /// The slower of two operators was told that the recovered partitions were still waiting.

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hasher as _};
 
 use futures_util::future::{join_all, try_join_all};
+use kafka_protocol::ResponseError;
 use milena_client::recovery::{Condition, PartitionState, Plan, ReplicaLog, Request, Response, Way};
 use milena_client::{Client, Error};
 use milena_protocol::TopicPartition;
@@ -132,12 +133,9 @@ async fn list(client: &mut Client, only: Option<&str>) -> Result<Listed, End> {
                 }
                 continue;
             }
-            Ok(Response::Failed(reason)) => {
-                is_unconfirmed = true;
-                reason
-            }
             Ok(_) => "its response does not fit the request".to_owned(),
             Err(error) => {
+                is_unconfirmed |= error.is(ResponseError::RequestTimedOut);
                 if !error.is_retriable {
                     refusal = Some(error.message.clone());
                 }

@@ -14,7 +14,8 @@ pub const KEY: i16 = 0x4D47;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     /// The partitions that have no leader, or an incomplete replica. Also those that this broker leads with
-    /// [undecided transactions](PartitionState::undecided), so a client asks all brokers.
+    /// [undecided transactions](PartitionState::undecided), so a client asks all brokers. The error is
+    /// REQUEST_TIMED_OUT if the active controller does not confirm the broker's metadata.
     List,
     /// The replicas and the plan of one partition.
     Partition {
@@ -52,7 +53,7 @@ pub enum Response {
         /// Whether the partition needs another plan, although it has a leader.
         needs_next_plan: bool,
     },
-    /// There is no list or plan, or a step has failed, for this reason.
+    /// There is no plan, or a step has failed, for this reason.
     Failed(String),
 }
 

@@ -115,8 +115,7 @@ impl World {
             Topic::Emptied => &[Fate::Intact],
         };
 
-        let mut disks = vec![Disk { past: Past::InSync(4), fate: Fate::Down }];
-        disks.push(Disk { past: Past::Lagging, fate: Fate::Down });
+        let mut disks = Vec::from([Past::InSync(4), Past::Lagging].map(|past| Disk { past, fate: Fate::Down }));
         for past in pasts {
             disks.extend(fates.iter().map(|fate| Disk { past, fate: *fate }));
         }
@@ -211,13 +210,13 @@ impl World {
     }
 }
 
-/// Calls `check` for each outage in these worlds. The two followers are interchangeable, so they come in one order.
+/// Calls `check` for each outage in these worlds.
 fn each_outage(worlds: &[World], mut check: impl FnMut(&World, [Disk; 3])) {
     for world in worlds {
         let all = world.disks();
         for leader in all.iter().filter(|disk| disk.was_in_sync() && disk.past != Past::InSync(3)) {
-            for (position, third) in all.iter().enumerate() {
-                for second in &all[position..] {
+            for second in &all {
+                for third in &all {
                     check(world, [*leader, *second, *third]);
                 }
             }
@@ -242,7 +241,7 @@ fn check_loss(world: &World, disks: [Disk; 3], running: &[Disk], kept: Disk, pla
     let misses_deletion = running.iter().any(|other| world.deleted_end(*other) > world.deleted_end(kept));
     require(!misses_deletion, "deleted records return although another log has deleted them")?;
 
-    // The last in-sync replicas that are down may have more records, and know of a deletion.
+    // An in-sync replica that is down has all committed records.
     let may_lack = kept.agreed_end() < world.committed_end;
     for (id, _) in (1..).zip(disks).filter(|(_, disk)| disk.fate == Fate::Down && disk.was_in_sync() && may_lack) {
         require(plan.start_first.contains(&id), "it does not name an absent broker that has the lost records")?;

@@ -56,16 +56,14 @@ impl Scrubber {
             let is_confirmed = self.node.confirms_metadata().await;
             return match kafka_commands::for_leaderless(&self.node.image()) {
                 Some(commands) => Err((ResponseError::UnsupportedVersion, commands)),
-                None if !is_confirmed => Ok(Response::Failed(UNCONFIRMED.to_owned())),
+                None if !is_confirmed => Err((ResponseError::RequestTimedOut, UNCONFIRMED.to_owned())),
                 None if request == Request::List => Ok(Response::Waiting(Vec::new())),
                 None => Err((ResponseError::UnsupportedVersion, "Every partition has a leader.".to_owned())),
             };
         }
         let Request::Partition { id, topic, partition, execute, without } = request else {
-            return Ok(match self.confirm_metadata().await {
-                Ok(_) => Response::Waiting(self.waiting_partitions()),
-                Err(reason) => Response::Failed(reason),
-            });
+            self.confirm_metadata().await.map_err(|reason| (ResponseError::RequestTimedOut, reason))?;
+            return Ok(Response::Waiting(self.waiting_partitions()));
         };
 
         let image = self.node.image();
