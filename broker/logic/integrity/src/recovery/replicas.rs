@@ -101,7 +101,7 @@ pub struct OpenTransaction {
     pub producer_id: i64,
     /// The offset of its first record.
     pub first_offset: Offset,
-    /// Whether a coordinator has responded about it. Otherwise it may still end without an operator.
+    /// Whether its coordinator has failed to prove the result. Otherwise it may still end without an operator.
     pub is_checked: bool,
 }
 

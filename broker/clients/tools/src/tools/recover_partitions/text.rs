@@ -103,7 +103,8 @@ fn transaction(TopicPartition { topic, partition }: &TopicPartition, open: &Open
     let reason = if *is_checked {
         "Its coordinator cannot prove how it ended."
     } else {
-        "No coordinator has responded about it. Start all brokers first."
+        "It is not decided yet: its coordinator has not responded, or too few replicas are in sync. Start all \
+         brokers first."
     };
     let command = |action: &str| {
         format!(
