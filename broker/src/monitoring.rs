@@ -17,6 +17,7 @@ use std::sync::{Arc, OnceLock};
 
 use milena_config::ServerConfig;
 use milena_console::Console;
+use milena_controller::SharedStatus;
 use milena_http::Server;
 use milena_server::node::Node;
 use tokio::runtime::Handle;
@@ -46,6 +47,8 @@ pub(crate) struct Monitoring {
 struct Watched {
     /// The broker's runtime.
     runtime: Handle,
+    /// What the node waits for while it starts.
+    status: SharedStatus,
     node: OnceLock<Arc<Node>>,
     /// Whether the node has created the SCRAM users of its start, or has given that up.
     has_users: AtomicBool,
@@ -95,6 +98,11 @@ impl Monitoring {
         Ok(())
     }
 
+    /// Returns the status that the health checks report until the node has started.
+    pub(crate) fn status(&self) -> SharedStatus {
+        self.watched.status.clone()
+    }
+
     /// Returns the URL of the console, if it is open.
     pub(crate) fn console_url(&self) -> Option<&str> {
         self.console.as_ref().map(Console::url)
@@ -118,6 +126,7 @@ impl Watched {
     fn new() -> Self {
         Self {
             runtime: Handle::current(),
+            status: SharedStatus::default(),
             node: OnceLock::new(),
             has_users: false.into(),
             is_stopping: false.into(),

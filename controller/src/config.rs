@@ -6,7 +6,7 @@ use milena_metadata::Record;
 use milena_net::{Connector, hosts::Purpose};
 use uuid::Uuid;
 
-use crate::{access::Access, endpoints::Endpoints, node::NodeId};
+use crate::{access::Access, endpoints::Endpoints, node::NodeId, status::SharedStatus};
 
 /// One of `controller.quorum.voters`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -126,6 +126,8 @@ pub struct ControllerConfig {
     /// `metadata.log.max.snapshot.interval.ms`: the maximum age of an entry that is in no snapshot. Zero means no
     /// limit.
     pub snapshot_interval: Duration,
+    /// What this node waits for. The controller adds its own reasons, and tells the doctor.
+    pub status: SharedStatus,
 }
 
 impl ControllerConfig {
@@ -160,6 +162,7 @@ impl ControllerConfig {
             snapshot_entries: 4096,
             snapshot_bytes: 20 << 20,
             snapshot_interval: Duration::from_hours(1),
+            status: SharedStatus::default(),
         }
     }
 

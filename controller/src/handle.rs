@@ -10,6 +10,7 @@ use milena_metadata::kraft::Purpose;
 use milena_metadata::upgrade::{self, MILENA_VERSION_MIN};
 use milena_metadata::{Call, MetadataImage, Sender};
 use milena_net::listener::ListenerError;
+use milena_protocol::node_status::NoLeader;
 use milena_storage::{disk::Disk, env::Env};
 use tokio::{runtime::Handle, time::Instant};
 use uuid::Uuid;
@@ -252,6 +253,11 @@ impl Controller {
     /// Why other controllers currently refuse this node.
     pub fn refusal(&self) -> Option<String> {
         self.member()?.peers.refusals.oldest()
+    }
+
+    /// Why this node has found no leader of the quorum, with the remedy.
+    pub fn no_leader(&self) -> Option<NoLeader> {
+        self.member()?.peers.status.get().no_leader
     }
 
     /// Whether a large message, such as a snapshot, has been arriving slowly after `since`.

@@ -34,6 +34,7 @@ mod peers;
 mod raft;
 mod recovery;
 mod statistics;
+mod status;
 mod submit;
 mod timers;
 
@@ -48,6 +49,7 @@ pub use membership::voters::{VoterChange, VoterRefusal, VoterRefusalKind, VoterR
 pub use milena_metadata::{MetadataDelta, MetadataImage, Operation, Response};
 pub use node::NodeId;
 pub use older_controllers::{OlderControllers, wait_for_older_controllers};
-pub use recovery::{Recovery, RecoveryError, quarantine_metadata};
+pub use recovery::{JoinCheck, Recovery, RecoveryError, check_join, quarantine_metadata};
 pub use statistics::Statistics;
+pub use status::SharedStatus;
 pub use submit::{SubmitError, Submitted};

@@ -133,21 +133,14 @@ impl Recovery {
     pub async fn running_controllers(&self, env: &Env) -> Result<BTreeSet<String>, RecoveryError> {
         let starts = Starts::open(&self.config, Arc::clone(&self.disk), env)?;
         let peers = Peers::new(&self.config, Arc::new(Published::new(Arc::new(MetadataImage::empty()))), starts);
-        let notes = self.membership.nodes.iter().map(|(node, member)| (node.id, MemberNote::parse(&member.note)));
-        let notes: Vec<(i32, MemberNote)> = notes.collect();
-        peers.learn_addresses(notes.iter().map(|(id, note)| (*id, &note.endpoints)));
-
-        let ids = self.voters().into_iter().chain(peers.others()).filter(|id| *id != self.config.node_id);
-        let any_node = |(host, port): &(String, u16)| VoterAddress { node_id: -1, host: host.clone(), port: *port };
-        let addresses =
-            ids.filter_map(|id| peers.address(id)).chain(self.config.bootstrap_servers.iter().map(any_node));
+        let addresses = other_controllers(&self.config, Some(&self.membership), &peers);
         let probe = async |address: VoterAddress| {
             let is_new = Link::probe(&peers, &address)
                 .await?
                 .is_ok_and(|it| it.standing != Standing::Formed && it.founder.is_none());
             (!is_new).then(|| format!("{}:{}", address.host, address.port))
         };
-        let running = join_all(addresses.map(&probe)).await.into_iter().flatten();
+        let running = join_all(addresses.into_iter().map(&probe)).await.into_iter().flatten();
         // A controller that refuses this node's credentials runs, too.
         Ok(running.chain(peers.refusals.oldest()).collect())
     }
@@ -171,16 +164,73 @@ impl Recovery {
         segments.sync()?;
 
         disk.replace(&dir.join(JOINED), b"").map_err(failed("write", &dir))?;
-        // These files apply only to the old quorum.
-        for name in [crate::past::catching_up::FILE, crate::past::starts::FILE] {
-            match disk.remove_file(&dir.join(name)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(failed("remove", &dir)(error).into());
-                }
-                _ => {}
-            }
+        crate::past::starts::renew(disk, &dir).map_err(failed("write", &dir))?;
+        // This file applies only to the old quorum.
+        if let Err(error) = disk.remove_file(&dir.join(crate::past::catching_up::FILE))
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            return Err(failed("remove", &dir)(error).into());
         }
         Ok(disk.sync_dir(&dir).map_err(failed("sync", &dir))?)
+    }
+}
+
+/// The addresses of the other controllers, from the log's membership and the configuration.
+fn other_controllers(config: &ControllerConfig, membership: Option<&Membership>, peers: &Peers) -> Vec<VoterAddress> {
+    let mut ids = BTreeSet::new();
+    if let Some(membership) = membership {
+        let notes = membership.nodes.iter().map(|(node, member)| (node.id, MemberNote::parse(&member.note)));
+        let notes: Vec<(i32, MemberNote)> = notes.collect();
+        peers.learn_addresses(notes.iter().map(|(id, note)| (*id, &note.endpoints)));
+        ids.extend(membership.members().voters.iter().map(|voter| voter.id));
+    }
+    ids.extend(peers.others());
+    ids.remove(&config.node_id);
+
+    let any_node = |(host, port): &(String, u16)| VoterAddress { node_id: -1, host: host.clone(), port: *port };
+    ids.into_iter().filter_map(|id| peers.address(id)).chain(config.bootstrap_servers.iter().map(any_node)).collect()
+}
+
+/// Whether a node can give up its metadata log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JoinCheck {
+    /// An active controller responds. It has all committed metadata.
+    Leader,
+    /// No active controller responds. But this log is corrupt or empty, or a running controller has one as new.
+    NoLeader,
+    /// No running controller shows metadata that is as new as this log.
+    MayBeLastCopy,
+}
+
+/// Asks the other controllers whether they can replace the metadata log of a stopped node. Changes nothing.
+pub async fn check_join(config: &ControllerConfig, disk: Arc<dyn Disk>, env: &Env) -> JoinCheck {
+    let (own, membership) = match Recovery::open(config.clone(), disk) {
+        Ok(log) => (Some(log.last), Some(log.membership)),
+        // The log may be intact, and of any age.
+        Err(RecoveryError::Log(MetadataLogError::Io { .. }) | RecoveryError::Unreadable(_)) => {
+            (Some(LogId { term: u64::MAX, index: u64::MAX }), None)
+        }
+        Err(RecoveryError::Log(_) | RecoveryError::Empty(_)) => (None, None),
+    };
+
+    let published = Arc::new(Published::new(Arc::new(MetadataImage::empty())));
+    let peers = Peers::new(config, published, Starts::silent(config, env));
+    let addresses = other_controllers(config, membership.as_ref(), &peers);
+    let responses = join_all(addresses.iter().map(|address| Link::inspect(&peers, address))).await;
+    let others = responses.into_iter().flatten().filter(|(welcome, _)| welcome.cluster_id == config.cluster_id);
+    let others: Vec<_> = others.map(|(welcome, leads)| (welcome.last_entry, leads)).collect();
+    decide_join(own, &others)
+}
+
+/// `own` is the last entry of this node's log, unless that is corrupt or empty. `others` has the last entry of each
+/// controller that has responded, and whether it leads. A controller that does not respond proves nothing.
+fn decide_join(own: Option<LogId>, others: &[(Option<LogId>, bool)]) -> JoinCheck {
+    if others.iter().any(|(_, leads)| *leads) {
+        JoinCheck::Leader
+    } else if own.is_none() || others.iter().any(|(last, _)| *last >= own) {
+        JoinCheck::NoLeader
+    } else {
+        JoinCheck::MayBeLastCopy
     }
 }
 
@@ -199,4 +249,20 @@ pub fn quarantine_metadata(disk: &dyn Disk, dir: &Path) -> Result<PathBuf, Recov
         disk.sync_dir(dir).map(|()| target)
     };
     Ok(moving().map_err(failed("move", &log))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_is_given_up_only_if_it_is_corrupt_or_another_controller_shows_one_as_new() {
+        let [older, own, newer] = [(1, 9), (2, 5), (2, 6)].map(|(term, index)| Some(LogId { term, index }));
+        assert_eq!(decide_join(own, &[]), JoinCheck::MayBeLastCopy);
+        assert_eq!(decide_join(own, &[(None, false), (older, false)]), JoinCheck::MayBeLastCopy);
+        assert_eq!(decide_join(own, &[(own, false)]), JoinCheck::NoLeader);
+        assert_eq!(decide_join(own, &[(None, false), (newer, false)]), JoinCheck::NoLeader);
+        assert_eq!(decide_join(None, &[]), JoinCheck::NoLeader);
+        assert_eq!(decide_join(own, &[(None, true)]), JoinCheck::Leader, "an older release reports no entry");
+    }
 }

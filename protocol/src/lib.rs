@@ -25,6 +25,7 @@ pub mod iso_duration;
 pub mod kafka_uuid;
 pub mod legacy;
 pub mod messages;
+pub mod node_status;
 pub mod principal;
 pub mod produce_request;
 pub mod record_batch;

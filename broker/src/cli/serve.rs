@@ -5,6 +5,7 @@ use std::{convert::Infallible, future::pending, io::ErrorKind, process::ExitCode
 use futures_util::future::OptionFuture;
 use milena_config::internal_topics::FittedKeys;
 use milena_config::{Advertised, Loaded, ServerConfig, Sources, load};
+use milena_controller::SharedStatus;
 use milena_metadata::scram::ScramMechanism;
 use milena_net::ListenerError;
 use milena_server::{
@@ -13,7 +14,7 @@ use milena_server::{
 };
 use milena_storage::validate::provide_decompression_buffers;
 use milena_system::memory_of_this_process;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::monitoring::{Defaults, Monitoring, Ports};
 
@@ -26,6 +27,8 @@ use super::{
 /// How long to wait for startup after a signal. A broker that finishes startup within this time may already serve
 /// clients, so it shuts down cleanly.
 const ALMOST_STARTED: Duration = Duration::from_millis(200);
+/// How often a starting node logs what it waits for.
+const STARTUP_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The inputs of startup other than the configuration. Most of them come from the variables of an image.
 #[derive(Default)]
@@ -90,11 +93,12 @@ async fn serve(
 
     // Recovery blocks its thread, and signals must be handled meanwhile. They end the process at once, since nothing
     // has been acknowledged yet.
-    let mut starting = tokio::spawn(Broker::start(config));
+    let mut starting = tokio::spawn(Broker::start_with_status(config, monitoring.status()));
     let mut early = None;
     let started = tokio::select! {
         biased;
         started = &mut starting => started,
+        never = log_startup(monitoring.status()) => match never {},
         ended = signals.next() => {
             let Ok(started) = timeout(ALMOST_STARTED, &mut starting).await else {
                 lifecycle::terminating(node_id, roles, ended.name);
@@ -135,6 +139,16 @@ async fn serve(
     broker.shutdown().await;
     lifecycle::shut_down(node_id, roles);
     Ok(code)
+}
+
+/// Logs the step of a slow startup. The controller itself logs why it finds no leader.
+async fn log_startup(status: SharedStatus) -> Infallible {
+    loop {
+        sleep(STARTUP_LOG_INTERVAL).await;
+        if let Some(step) = status.get().startup_step {
+            tracing::info!(target: "milena", "The node is still starting: {step}");
+        }
+    }
 }
 
 /// Creates the users and topics that the variables request, reports that the node has started, and then serves health

@@ -32,11 +32,19 @@ pub(super) async fn makes_progress(watched: &Watched) -> Result<(), String> {
 /// Returns the node if it is ready for clients. Ignores other nodes, so that one failure cannot make all nodes unready.
 pub(super) fn serving(watched: &Watched) -> Result<&Node, String> {
     let node =
-        watched.node.get().filter(|_| watched.has_users.load(Ordering::Acquire)).ok_or("the node is starting")?;
+        watched.node.get().filter(|_| watched.has_users.load(Ordering::Acquire)).ok_or_else(|| starting(watched))?;
     if watched.is_stopping() {
         return Err("the node is shutting down".to_owned());
     }
     is_unfenced(node).map(|()| &**node).map_err(str::to_owned)
+}
+
+/// Says what a starting node waits for.
+fn starting(watched: &Watched) -> String {
+    let status = watched.status.get();
+    let step = status.startup_step.map(|step| format!(": {step}")).unwrap_or_default();
+    let no_leader = status.no_leader.map(|no_leader| format!(". {no_leader}")).unwrap_or_default();
+    format!("the node is starting{step}{no_leader}")
 }
 
 /// Checks that the broker is not fenced. `milena health` uses this check on a node that has started.
@@ -48,7 +56,7 @@ pub(crate) fn is_unfenced(node: &Node) -> Result<(), &'static str> {
 /// Checks that, without this node, the quorum keeps its majority and every replicated partition keeps its
 /// `min.insync.replicas`.
 pub(super) async fn is_safe_to_stop(watched: &Watched) -> Result<(), String> {
-    let node = watched.node.get().ok_or("the node is starting")?;
+    let node = watched.node.get().ok_or_else(|| starting(watched))?;
     wait_for_voters(node, |voters| voters.can_spare(node.id).is_ok()).await?.can_spare(node.id)?;
 
     let image = node.controller.image();

@@ -45,8 +45,9 @@ impl Cluster {
         fs::rename(self.dir().join("backup"), log).unwrap();
 
         let printed = self.storage_recover(1, options);
+        // The controller is still stopped, so that all nodes can start together.
         for id in self.ids().into_iter().skip(1) {
-            self.storage_recover(id, &["--join"]);
+            self.storage_recover(id, &["--join", "--force"]);
         }
         self.start_all();
         printed

@@ -169,7 +169,12 @@ impl Parts {
         let limits = SnapshotLimits { bytes: config.snapshot_bytes, interval: config.snapshot_interval };
         let joining = async {
             if let Some(role) = joins_as {
-                admission::join(&peers, &pool, node.member(), role).await;
+                tokio::select! {
+                    biased;
+                    () = admission::join(&peers, &pool, node.member(), role) => {}
+                    () = Box::pin(leaderless::report_before_admission(&node, &peers)) => {}
+                }
+                peers.status.set_no_leader(None);
             }
             let reconciling = async {
                 let leader = Leader { node: node.clone(), handler, pool: Arc::clone(&pool) };
@@ -179,7 +184,6 @@ impl Parts {
                     leader.reconcile_own_voter(&peers, config.joins_by_itself).await;
                 }
             };
-            // This starts only after the admission, which logs its own progress.
             let reporting = Box::pin(leaderless::report_missing_leader(&node, &peers, &pool));
             tokio::join!(Box::pin(reconciling), reporting, leaderless::search(&node, &peers));
         };

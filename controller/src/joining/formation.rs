@@ -58,7 +58,7 @@ pub(crate) async fn beginning(peers: &Arc<Peers>, others: &[NodeId]) -> Beginnin
     let mut logged_at = None::<Instant>;
     loop {
         let mut heard = BTreeMap::new();
-        let mut silent = Vec::new();
+        let mut silent = BTreeMap::new();
         let mut requests: FuturesUnordered<_> = others.iter().map(|node| greet_voter(peers, *node)).collect();
         // A slow node may be the only one with metadata, so wait for all, unless one reports an existing quorum.
         while !heard.values().any(|standing| *standing == Standing::Formed)
@@ -74,7 +74,9 @@ pub(crate) async fn beginning(peers: &Arc<Peers>, others: &[NodeId]) -> Beginnin
                     }
                     heard.insert(id, welcome.standing);
                 }
-                Err(error) => silent.push(format!("{id} ({error})")),
+                Err(error) => {
+                    silent.insert(id, error);
+                }
             }
         }
 
@@ -89,15 +91,19 @@ pub(crate) async fn beginning(peers: &Arc<Peers>, others: &[NodeId]) -> Beginnin
             None => {}
         }
 
+        // The status is public, so only the log gets the errors.
+        let ids: Vec<String> = silent.keys().map(ToString::to_string).collect();
+        peers.status.begin(&format!("waiting for the other voters of the metadata quorum; {}", awaited(&ids, &heard)));
         if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= LOG_INTERVAL) {
-            tracing::info!("Waiting for the other voters of the metadata quorum; {}", awaited(&silent, &heard));
+            let errors: Vec<String> = silent.iter().map(|(id, error)| format!("{id} ({error})")).collect();
+            tracing::info!("Waiting for the other voters of the metadata quorum; {}", awaited(&errors, &heard));
             logged_at = Some(Instant::now());
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-/// Why the quorum is not formed yet, for the log.
+/// Why the quorum is not formed yet.
 fn awaited(silent: &[String], heard: &BTreeMap<i32, Standing>) -> String {
     let starting = heard.iter().filter(|(_, standing)| **standing == Standing::Starting);
     let starting: Vec<String> = starting.map(|(id, _)| id.to_string()).collect();

@@ -34,9 +34,9 @@ pub enum MetadataLogError {
     },
     /// Bytes that had been durable cannot be read any more.
     #[error("the metadata log is corrupt at byte {position} of {}, in metadata that was already acknowledged. If \
-        other controllers are running, run \"milena storage recover --join\" so that this node copies the metadata \
-        from them. On a single node, restore this file from a backup. Keep the log dirs: they contain the topics' \
-        records",
+        the cluster has other controllers, run \"milena storage recover --join -c FILE\" so that this node copies the \
+        metadata from them. On a single node, restore this file from a backup. Keep the log dirs: they contain the \
+        topics' records",
         path.display())]
     Corrupt {
         path: PathBuf,

@@ -97,6 +97,11 @@ impl History {
         self.view().map(|log| LogEnd::of(&log))
     }
 
+    /// The last entry of the log, once it is open.
+    pub(crate) fn last_entry(&self) -> Option<LogId> {
+        self.view()?.last()
+    }
+
     /// Whether a broker has sent a log end that does not fit this log. On a follower that proves no conflict, because
     /// the follower may lag behind the broker.
     pub(crate) fn differs(&self, shown: Option<&LogEnd>) -> bool {

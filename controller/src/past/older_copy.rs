@@ -11,7 +11,7 @@ use crate::log::frame::LogId;
 /// One start of a controller on one disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Start {
-    /// How often the disk was emptied and then formatted with the same `directory.id`.
+    /// How often the disk was emptied and then formatted with the same `directory.id`, or has founded a new quorum.
     pub(crate) life: u32,
     /// Counts the starts that were reported to other nodes.
     pub(crate) number: u64,

@@ -9,7 +9,12 @@
 //! while the others are down would pass the number that they know. Nodes without the controller role do not count their
 //! starts: they have no vote, and an older copy receives the entries that it lacks.
 
-use std::{collections::BTreeMap, fmt, io, path::PathBuf, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    fmt, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use milena_storage::{
     disk::{Disk, OsDisk},
@@ -363,6 +368,16 @@ impl Starts {
             self.is_refused.send_replace(true);
         }
     }
+}
+
+/// Rewrites the file in `dir` for the founder of a new quorum. Its starts must count as later than all earlier ones,
+/// because a node that has waited with an empty log remembers those.
+pub(crate) fn renew(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    let file = dir.join(FILE);
+    let earlier = disk.read(&file).ok().and_then(|bytes| State::parse(&String::from_utf8_lossy(&bytes)).ok());
+    let life = earlier.map_or(0, |state| state.own.life).saturating_add(1);
+    let state = State { own: Start { life, ..Start::default() }, ..State::default() };
+    disk.replace(&file, state.to_string().as_bytes())
 }
 
 fn random_id() -> Uuid {

@@ -9,6 +9,7 @@ use milena_net::{
     listener::{Incoming, Listener, ListenerError, SocketOptions, is_out_of_descriptors},
     peer::Arrival,
 };
+use milena_protocol::node_status;
 use milena_storage::env::Clock;
 use tokio::{
     sync::oneshot,
@@ -164,6 +165,9 @@ async fn serve_peer(
         stream.send(&Welcome::encode(&Err(HandshakeRejection::new(reason.clone())))).await?;
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
     }
+    if hello.version == node_status::GREETING_VERSION {
+        return stream.send(&peers.status.get().encode()).await;
+    }
     let welcome = match accept_caller(peers, &hello, handler).await {
         Ok(()) => Ok(Welcome {
             cluster_id: peers.cluster_id(),
@@ -173,6 +177,7 @@ async fn serve_peer(
             standing: handler.standing(),
             start: peers.starts.report().await,
             profile: peers.current_profile(),
+            last_entry: peers.history.last_entry(),
         }),
         Err(refusal) => Err(refusal),
     };
@@ -195,12 +200,21 @@ async fn serve_peer(
 
 async fn accept_caller(peers: &Peers, hello: &Hello, handler: &impl RequestHandler) -> Result<(), HandshakeRejection> {
     let mut reason = hello_rejection(peers, hello).or_else(|| peers.duplicate_broker(hello));
-    if reason.is_none() && is_second_copy(peers, hello).await {
-        reason = Some(format!(
-            "node {} is already running elsewhere, and this process has a copy of its disk. Only one of the two may \
-             run",
-            hello.from.id
-        ));
+    if reason.is_none() {
+        let id = hello.from.id;
+        match compare_with_running(peers, hello).await {
+            Running::Caller => {}
+            // No warning: the caller has ended, or its next greeting reports the later start.
+            Running::LaterStart => {
+                return Err(HandshakeRejection::new(format!("a later start of node {id} responds at its address")));
+            }
+            Running::OtherCopy => {
+                reason = Some(format!(
+                    "node {id} is already running elsewhere, and this process has a copy of its disk. Only one of the \
+                     two may run"
+                ));
+            }
+        }
     }
     let differs = || peers.history.differs(hello.log_end.as_ref());
     // Compare again: this node may have caught up and won an election in between.
@@ -222,14 +236,28 @@ async fn accept_caller(peers: &Peers, hello: &Hello, handler: &impl RequestHandl
     Ok(())
 }
 
-/// Whether another process with the caller's disk responds at the node's address. A copy that an operator starts for
-/// inspection must not displace the node.
-async fn is_second_copy(peers: &Peers, hello: &Hello) -> bool {
+/// The process that responds at a caller's address with the caller's disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Running {
+    /// The caller itself, or no process.
+    Caller,
+    /// It has started after the greeting was sent, or the caller has learned since then that its disk was emptied.
+    LaterStart,
+    /// It has not started after the caller, so the two run on copies of one disk.
+    OtherCopy,
+}
+
+/// Checks a caller that reports a new start. A copy that an operator starts for inspection must not displace the node.
+async fn compare_with_running(peers: &Peers, hello: &Hello) -> Running {
     if !peers.starts.is_newer(hello.from, hello.start) {
-        return false;
+        return Running::Caller;
     }
     let found = timeout(PROBE_TIMEOUT, Link::start_of(peers, hello.from)).await;
-    found.ok().flatten().is_some_and(|start| Some(start) != hello.start)
+    match found.ok().flatten().zip(hello.start) {
+        Some((found, caller)) if (found.life, found.number) > (caller.life, caller.number) => Running::LaterStart,
+        Some((found, caller)) if found != caller => Running::OtherCopy,
+        _ => Running::Caller,
+    }
 }
 
 /// Serves requests until the connection ends. Returns the connection if the caller reverses it.
@@ -329,11 +357,48 @@ mod tests {
 
     use super::*;
     use crate::changes::Published;
-    use crate::config::ControllerConfig;
+    use crate::config::{ControllerConfig, VoterAddress};
     use crate::node::NodeId;
+    use crate::past::older_copy::Start;
 
     fn published() -> Arc<Published> {
         Arc::new(Published::new(Arc::new(MetadataImage::empty())))
+    }
+
+    /// Compares a caller that has reported start 5 with the process that responds at its address.
+    async fn compare_with(responding: Start) -> Running {
+        let options = SocketOptions { send_buffer_bytes: -1, receive_buffer_bytes: -1, backlog: 1 };
+        let listener = Listener::bind(&["127.0.0.1"], 0, options).unwrap().remove(0);
+        let mut config = ControllerConfig::new(1, Uuid::from_u128(1), None, "/data");
+        config.voters =
+            vec![VoterAddress { node_id: 2, host: "127.0.0.1".to_owned(), port: listener.address().port() }];
+        let peers = Peers::on_empty_disk(&config, published());
+        peers.starts.begin(false);
+
+        let caller = NodeId { id: 2, directory_id: Uuid::from_u128(9) };
+        let hello = Hello { start: Some(start(0, 5, 1)), ..Hello::new(caller, 1) };
+        let welcome = Welcome::encode(&Ok(Welcome { start: Some(responding), ..hello.as_welcome() }));
+        tokio::spawn(async move {
+            let mut stream = PeerStream::from(listener.accept().await.unwrap());
+            stream.receive(HANDSHAKE_BYTES_MAX).await.unwrap();
+            stream.send(&welcome).await.unwrap();
+        });
+        Box::pin(compare_with_running(&peers, &hello)).await
+    }
+
+    fn start(life: u32, number: u64, id: u128) -> Start {
+        Start { life, number, id: Uuid::from_u128(id) }
+    }
+
+    /// A node restarted, or learned that its disk was emptied, between its greeting and the check. The controller then
+    /// logged that the node was already running elsewhere.
+    #[tokio::test]
+    async fn a_later_start_of_the_caller_is_not_another_copy() {
+        assert_eq!(compare_with(start(0, 5, 1)).await, Running::Caller);
+        assert_eq!(compare_with(start(0, 6, 2)).await, Running::LaterStart);
+        assert_eq!(compare_with(start(1, 1, 2)).await, Running::LaterStart);
+        assert_eq!(compare_with(start(0, 4, 2)).await, Running::OtherCopy);
+        assert_eq!(compare_with(start(0, 5, 2)).await, Running::OtherCopy);
     }
 
     #[test]

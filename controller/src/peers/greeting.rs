@@ -12,7 +12,7 @@ use super::fields::{
 };
 use super::profile::Profile;
 use crate::{
-    log::frame::{get_option, put_option},
+    log::frame::{LogId, get_id, get_option, put_id, put_option},
     node::NodeId,
     past::{history::LogEnd, older_copy::Start},
 };
@@ -73,6 +73,8 @@ pub(crate) struct Welcome {
     /// The start of a controller.
     pub(crate) start: Option<Start>,
     pub(crate) profile: Profile,
+    /// The last entry of its metadata log; `None` if the log is empty or not open, and from an older release.
+    pub(crate) last_entry: Option<LogId>,
 }
 
 /// Why a node rejects a [`Hello`].
@@ -120,6 +122,7 @@ impl Hello {
             standing: Standing::New,
             start: self.start,
             profile: self.profile.clone(),
+            last_entry: None,
         }
     }
 
@@ -175,6 +178,7 @@ impl Welcome {
                 put_option(&mut buffer, welcome.start.as_ref(), put_start);
                 welcome.profile.put(&mut buffer);
                 welcome.profile.put_flags(&mut buffer);
+                put_option(&mut buffer, welcome.last_entry.as_ref(), put_id);
             }
             Err(refusal) => {
                 put_flag(&mut buffer, false);
@@ -203,7 +207,8 @@ impl Welcome {
         };
         let (start, profile) = (get_option(rest(body), get_start)?, Profile::get(rest(body))?);
         let profile = profile.with_flags(body)?;
-        Some(Ok(Self { cluster_id, node, member, founder, standing, start, profile }))
+        let last_entry = get_option(rest(body), get_id)?;
+        Some(Ok(Self { cluster_id, node, member, founder, standing, start, profile, last_entry }))
     }
 }
 
@@ -258,11 +263,18 @@ mod tests {
             let longer = |bytes: BytesMut| Bytes::from([&bytes[..], later].concat());
             let refusal =
                 HandshakeRejection { reason: "another cluster".to_owned(), newest: hello.start, is_contradicted: true };
-            for response in [Ok(hello.as_welcome()), Err(refusal)] {
+            let with_log = Welcome { last_entry: Some(LogId { term: 2, index: 17 }), ..hello.as_welcome() };
+            for response in [Ok(hello.as_welcome()), Ok(with_log), Err(refusal)] {
                 assert_eq!(Welcome::decode(longer(Welcome::encode(&response))), Some(response));
             }
             assert_eq!(Hello::decode(longer(hello.encode())), Some(hello));
         }
+    }
+
+    #[test]
+    fn the_request_for_the_status_is_a_greeting_of_its_own_version() {
+        use milena_protocol::node_status::{GREETING_VERSION, REQUEST};
+        assert_eq!(Hello::decode(Bytes::from_static(&REQUEST)).unwrap().version, GREETING_VERSION);
     }
 
     proptest! {

@@ -18,6 +18,7 @@ use super::{
     Peers,
     greeting::{ANY_NODE, HandshakeRejection, Hello, Welcome},
     message::{Request, Response, Role},
+    profile::Profile,
 };
 use crate::{
     config::VoterAddress,
@@ -153,6 +154,22 @@ impl Link {
     pub(crate) async fn probe(peers: &Peers, address: &VoterAddress) -> Option<Result<Welcome, HandshakeRejection>> {
         let hello = Hello { cluster_id: None, founder: None, ..Self::hello(peers, address.node_id, None) };
         Self::send_hello(peers, &address.host, address.port, &hello).await.ok()?.1
+    }
+
+    /// Greets a controller without an identity, so that it stores nothing about this node. Returns its welcome, and
+    /// whether it leads with a majority.
+    pub(crate) async fn inspect(peers: &Peers, address: &VoterAddress) -> Option<(Welcome, bool)> {
+        let profile = Profile { levels: peers.profile.levels, ..Profile::default() };
+        let hello = Hello { profile, ..Hello::new(NodeId { id: ANY_NODE, directory_id: Uuid::nil() }, ANY_NODE) };
+        let (mut stream, response) = Self::send_hello(peers, &address.host, address.port, &hello).await.ok()?;
+        let welcome = response?.ok()?;
+
+        let described = stream.call(&Request::DescribeQuorum.encode(), MESSAGE_BYTES_MAX, GREETING_TIMEOUT).await;
+        let leads = match described.ok().and_then(Response::decode) {
+            Some(Response::Quorum(quorum)) => quorum.leader.is_some_and(|leader| leader.id == welcome.node.id),
+            _ => false,
+        };
+        Some((welcome, leads))
     }
 
     fn hello(peers: &Peers, to: i32, start: Option<Start>) -> Hello {

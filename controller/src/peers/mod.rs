@@ -56,6 +56,7 @@ use crate::{
         reversed::Reversed,
     },
     statistics::Statistics,
+    status::SharedStatus,
     timers::Timers,
 };
 
@@ -112,6 +113,7 @@ pub(crate) struct Peers {
     /// Controllers that refuse this node.
     pub(crate) refusals: Refusals,
     pub(crate) statistics: Arc<Statistics>,
+    pub(crate) status: SharedStatus,
     incarnations: Incarnations,
     kafka_addresses: KafkaAddresses,
     log_limiter: LogLimiter,
@@ -148,6 +150,7 @@ impl Peers {
             disconnects: Disconnects::default(),
             refusals: Refusals::new(config.registration_timeout),
             statistics: Arc::default(),
+            status: config.status.clone(),
             incarnations: Incarnations::default(),
             kafka_addresses: KafkaAddresses::default(),
             log_limiter: LogLimiter::default(),

@@ -1,4 +1,4 @@
-//! While there is no leader, this node logs which voters are missing, and searches for controllers that have moved.
+//! While there is no leader, this node reports which voters are missing, and searches for controllers that have moved.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -11,15 +11,20 @@ use uuid::Uuid;
 
 use crate::{
     joining::admission,
+    log::frame::LogId,
     membership::quorum::QuorumStatus,
     node::NodeId,
     peers::{
         self, Peers,
+        greeting::Standing,
         link::Link,
         message::{Request, Response, Role},
         pool::Pool,
     },
-    raft::RaftNode,
+    raft::{
+        RaftNode,
+        missing_voters::{self, VoterLog, Voters},
+    },
 };
 
 /// How long this node may be without a leader before it warns. An election takes less time.
@@ -89,16 +94,14 @@ pub(crate) async fn report_missing_leader(node: &RaftNode, peers: &Arc<Peers>, p
         was_voter |= node.has_vote();
         sleep(LEADERLESS_TIMEOUT).await;
         if has_leader(node, LEADERLESS_TIMEOUT).await {
+            peers.status.set_no_leader(None);
             continue;
         }
-        let (voters, queried_at) = (node.members().0.voters, Instant::now());
-        // Also by id alone: the leader may have a disk, or be a controller, that this node's log does not know.
-        let by_id = peers.others().map(|id| NodeId { id, directory_id: Uuid::nil() });
-        let others: BTreeSet<NodeId> = voters.iter().copied().chain(by_id).filter(|it| it.id != peers.me.id).collect();
-        let responses = join_all(others.iter().map(|other| query_voter(peers, *other))).await;
+        let queried_at = Instant::now();
+        let survey = Survey::take(node, peers).await;
 
         // Use the log's term, not the vote's: a replaced disk may raise its vote alone, without the leader knowing.
-        match voter_status(peers.me, node.log.last_term(), responses.iter().flatten().flatten()) {
+        match voter_status(peers.me, node.log.last_term(), survey.of_leaders()) {
             Some(VoterStatus::Replaced) if was_voter || node.has_vote() => {
                 tracing::warn!(
                     "The metadata quorum has recorded a different disk for this node. Probably the current disk was \
@@ -117,40 +120,132 @@ pub(crate) async fn report_missing_leader(node: &RaftNode, peers: &Arc<Peers>, p
             _ => {}
         }
 
-        let leader = responses.iter().flatten().flatten().find_map(|quorum| quorum.leader);
-        let of_voters = others.iter().zip(responses).filter(|(other, _)| voters.contains(other));
-        let silent: Vec<String> = of_voters.filter_map(|(_, response)| response.err()).collect();
-
         // A majority runs. This process may have been paused, and the leader's next heartbeat is then on its way.
-        if silent.len() * 2 < voters.len()
+        if missing_voters::has_majority(&survey.voters)
             && (timeout(peers.timers.lease, node.leader_heard.after(queried_at)).await.is_ok()
                 || has_leader(node, LEADERLESS_TIMEOUT).await)
         {
+            peers.status.set_no_leader(None);
             continue;
         }
-        if let Some(leader) = leader {
+        if let Some(leader) = survey.of_leaders().find_map(|quorum| quorum.leader) {
+            peers.status.set_no_leader(None);
             tracing::warn!(
                 "This node is not receiving metadata from the active controller {}. Check the network and this node's \
                  disk",
                 peers.name(leader.id)
             );
         } else {
-            tracing::warn!("{}", no_leader_message(voters.len(), &silent));
+            survey.report(peers);
         }
         sleep(LOG_INTERVAL.saturating_sub(LEADERLESS_TIMEOUT)).await;
     }
 }
 
-/// Returns the voter's view of the quorum if that voter leads. The error has the voter's address and why it is
-/// unreachable.
-async fn query_voter(peers: &Arc<Peers>, voter: NodeId) -> Result<Option<QuorumStatus>, String> {
-    let silent = |error: String| format!("{} ({error})", peers.name(voter.id));
+/// Reports a missing leader while this node requests admission. Runs until it is dropped.
+pub(crate) async fn report_before_admission(node: &RaftNode, peers: &Arc<Peers>) {
+    sleep(LEADERLESS_TIMEOUT).await;
+    loop {
+        let survey = Survey::take(node, peers).await;
+        // A controller that refuses this node does not say whether it leads.
+        let may_have_leader = survey.of_leaders().next().is_some()
+            || node.leader_heard.is_within(LEADERLESS_TIMEOUT)
+            || peers.refusals.oldest().is_some();
+        if may_have_leader || survey.voters.is_empty() {
+            peers.status.set_no_leader(None);
+        } else {
+            survey.report(peers);
+        }
+        sleep(LOG_INTERVAL).await;
+    }
+}
+
+/// What the other controllers say about the quorum and their logs.
+struct Survey {
+    /// Empty if neither this node nor any that has responded knows the voters.
+    voters: Voters,
+    responses: Vec<Queried>,
+    /// The address of each unreachable voter, with the error.
+    errors: Vec<String>,
+}
+
+/// The response of one controller.
+struct Queried {
+    id: i32,
+    log: VoterLog,
+    quorum: Option<QuorumStatus>,
+}
+
+impl Survey {
+    async fn take(node: &RaftNode, peers: &Arc<Peers>) -> Self {
+        let mut members = node.members().0.voters;
+        // Also by id alone: the leader may have a disk, or be a controller, that this node's log does not know.
+        let by_id = peers.others().map(|id| NodeId { id, directory_id: Uuid::nil() });
+        let others: BTreeSet<NodeId> = members.iter().copied().chain(by_id).filter(|it| it.id != peers.me.id).collect();
+        let results = join_all(others.iter().map(|other| query_voter(peers, *other))).await;
+
+        let (mut responses, mut failures) = (Vec::new(), Vec::new());
+        for (other, result) in others.into_iter().zip(results) {
+            match result {
+                Ok(response) => responses.push(response),
+                Err(error) => failures.push((other, error)),
+            }
+        }
+        if members.is_empty() {
+            let mut known = responses.iter().filter_map(|response| response.quorum.as_ref());
+            let known = known.find(|quorum| !quorum.voters.is_empty());
+            members = known.iter().flat_map(|quorum| &quorum.voters).map(|voter| voter.node).collect();
+        }
+
+        let own_standing = if node.is_formed() { Standing::Formed } else { Standing::New };
+        let log_of = |id: i32| {
+            if id == peers.me.id {
+                return voter_log(own_standing, peers.history.last_entry());
+            }
+            responses.iter().find(|response| response.id == id).map_or(VoterLog::Unknown, |response| response.log)
+        };
+        let voters = members.iter().map(|voter| (voter.id, log_of(voter.id))).collect();
+        let of_voters = failures.iter().filter(|(other, _)| members.contains(other));
+        let errors = of_voters.map(|(other, error)| format!("{} ({error})", peers.name(other.id))).collect();
+        Self { voters, responses, errors }
+    }
+
+    /// The quorum as each controller that leads describes it.
+    fn of_leaders(&self) -> impl Iterator<Item = &QuorumStatus> {
+        self.responses.iter().filter_map(|response| {
+            response.quorum.as_ref().filter(|quorum| quorum.leader.is_some_and(|leader| leader.id == response.id))
+        })
+    }
+
+    /// Logs why there is no leader, and publishes it in the node's status. Only the log gets addresses and errors.
+    fn report(&self, peers: &Peers) {
+        let no_leader = missing_voters::explain(&self.voters);
+        if self.errors.is_empty() {
+            tracing::warn!("{no_leader}");
+        } else {
+            tracing::warn!("{no_leader}. These controllers are unreachable: {}", self.errors.join(", "));
+        }
+        peers.status.set_no_leader(Some(no_leader));
+    }
+}
+
+/// Returns the voter's log and its view of the quorum. The error says why the voter is unreachable.
+async fn query_voter(peers: &Arc<Peers>, voter: NodeId) -> Result<Queried, String> {
     let opened = timeout(REQUEST_TIMEOUT, Link::open(peers, voter)).await;
-    let mut link = opened.map_err(|_| silent("timed out".to_owned()))?.map_err(|it| silent(it.to_string()))?;
-    Ok(match link.call(&Request::DescribeQuorum, REQUEST_TIMEOUT).await {
-        Ok(Response::Quorum(quorum)) if quorum.leader.is_some_and(|leader| leader.id == voter.id) => Some(quorum),
+    let mut link = opened.map_err(|_| "timed out".to_owned())?.map_err(|error| error.to_string())?;
+    let quorum = match link.call(&Request::DescribeQuorum, REQUEST_TIMEOUT).await {
+        Ok(Response::Quorum(quorum)) => Some(quorum),
         _ => None,
-    })
+    };
+    Ok(Queried { id: voter.id, log: voter_log(link.welcome.standing, link.welcome.last_entry), quorum })
+}
+
+fn voter_log(standing: Standing, last_entry: Option<LogId>) -> VoterLog {
+    match standing {
+        Standing::Formed => VoterLog::Present(last_entry),
+        Standing::New => VoterLog::Empty,
+        Standing::Starting => VoterLog::Unknown,
+    }
 }
 
 /// Whether a disk is still among the voters.
@@ -175,15 +270,6 @@ fn voter_status<'a>(me: NodeId, term: u64, of_leaders: impl Iterator<Item = &'a 
     } else {
         VoterStatus::Replaced
     })
-}
-
-fn no_leader_message(voters: usize, silent: &[String]) -> String {
-    let majority = voters / 2 + 1;
-    let missing = if silent.is_empty() { "none".to_owned() } else { silent.join(", ") };
-    format!(
-        "The metadata quorum has no leader, so the metadata cannot be changed. {majority} of its {voters} controllers \
-         must be running; unreachable: {missing}"
-    )
 }
 
 #[cfg(test)]
@@ -216,14 +302,5 @@ mod tests {
         assert_eq!(voter_status(&[quorum(5, &[0])]), Some(VoterStatus::Kept), "a founder has no directory");
         assert_eq!(voter_status(&[quorum(5, &[7, 8])]), Some(VoterStatus::Kept), "the change is under way");
         assert_eq!(voter_status(&[quorum(6, &[7]), quorum(5, &[8])]), Some(VoterStatus::Kept));
-    }
-
-    #[test]
-    fn a_complaint_names_a_majority_and_the_missing() {
-        let silent = ["2@b:9093 (refused)".to_owned(), "3@c:9093 (refused)".to_owned()];
-        let said = no_leader_message(3, &silent);
-        assert!(said.contains("2 of its 3 controllers must be running"), "{said}");
-        assert!(said.ends_with("unreachable: 2@b:9093 (refused), 3@c:9093 (refused)"), "{said}");
-        assert!(no_leader_message(2, &[]).ends_with("2 of its 2 controllers must be running; unreachable: none"));
     }
 }

@@ -11,6 +11,7 @@ pub(crate) mod leaderless;
 mod leading;
 mod log_store;
 mod members;
+mod missing_voters;
 mod network;
 mod quorum;
 mod registrations;

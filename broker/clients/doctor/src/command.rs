@@ -27,6 +27,9 @@ pub struct Arguments {
     /// The addresses that the client uses
     #[arg(long, default_value = milena_client::defaults::bootstrap_servers(), value_name = "host:port,…")]
     pub(crate) bootstrap_server: String,
+    /// Check only the quorum, through these controller listeners; this also works while the nodes are starting
+    #[arg(long, value_name = "host:port,…", conflicts_with_all = ["bootstrap_server", "topic", "group"])]
+    pub(crate) bootstrap_controller: Option<String>,
     /// The client's properties file with security.protocol, ssl.* and sasl.*
     #[arg(long, value_name = "file")]
     pub(crate) command_config: Option<PathBuf>,

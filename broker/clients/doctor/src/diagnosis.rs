@@ -24,7 +24,7 @@ const DEFAULTS: [(&str, &str); 3] =
 /// The outcome of `milena doctor`.
 #[derive(Debug, Clone)]
 pub struct Diagnosis {
-    /// Whether a bootstrap server has responded to Metadata.
+    /// Whether a bootstrap server has responded to Metadata, or a bootstrap controller has responded.
     pub is_connected: bool,
     /// The findings. Their commands contain the cluster's address.
     pub report: Report,
@@ -63,7 +63,22 @@ pub async fn diagnose(
     let is_translated = properties != written;
     let settings = Settings::read(&properties)?;
 
+    // The other tools read only the keys of Java clients.
+    let name =
+        |file: &PathBuf| if is_translated { "JAVA.properties".to_owned() } else { word(&file.to_string_lossy()) };
+    let file = arguments.command_config.as_ref().map(|file| format!(" --command-config {}", name(file)));
+    let file = file.unwrap_or_default();
+
     let mut report = Report::default();
+    if let Some(controllers) = &arguments.bootstrap_controller {
+        let controllers = addresses(controllers)?;
+        let entrance = cluster::controllers::examine(&settings, &controllers, &mut report).await;
+        if let Some(entrance) = entrance {
+            report.name_servers(&format!("--bootstrap-controller {}{file}", word(&entrance.to_string())));
+        }
+        return Ok(Diagnosis { is_connected: entrance.is_some(), report });
+    }
+
     let way = Way::gather(&settings, &addresses(&arguments.bootstrap_server)?).await;
     way.report(&mut report);
     let Some(entrance) = way.entrance() else {
@@ -93,11 +108,7 @@ pub async fn diagnose(
     let scope =
         Scope { application: &application, free_disk_percent: arguments.min_free_disk, unusable, watch, on_step };
     let mut of_cluster = cluster::examine_with(&mut client, &scope).await;
-    // The other tools read only the keys of Java clients.
-    let name =
-        |file: &PathBuf| if is_translated { "JAVA.properties".to_owned() } else { word(&file.to_string_lossy()) };
-    let file = arguments.command_config.as_ref().map(|file| format!(" --command-config {}", name(file)));
-    of_cluster.name_servers(&format!("--bootstrap-server {}{}", word(&entrance.to_string()), file.unwrap_or_default()));
+    of_cluster.name_servers(&format!("--bootstrap-server {}{file}", word(&entrance.to_string())));
     report.append(of_cluster);
 
     // A producer or a consumer needs no permission to describe the cluster.

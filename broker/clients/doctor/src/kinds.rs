@@ -20,6 +20,7 @@ macro_rules! kinds {
 pub(crate) mod mirrors;
 pub(crate) mod schemas;
 pub(crate) mod scrubbing;
+pub(crate) mod startup;
 pub(crate) mod symptoms;
 
 /// Returns the index of a kind in the list.
@@ -28,7 +29,7 @@ pub(crate) fn rank(id: &str) -> Option<usize> {
 }
 
 fn all() -> impl Iterator<Item = &'static Kind> {
-    [ALL, symptoms::ALL, scrubbing::ALL, mirrors::ALL, schemas::ALL].into_iter().flatten()
+    [startup::ALL, ALL, symptoms::ALL, scrubbing::ALL, mirrors::ALL, schemas::ALL].into_iter().flatten()
 }
 
 kinds! {
@@ -49,7 +50,7 @@ kinds! {
         title: "The port does not respond as a Kafka broker",
         consequence: "Clients time out or are disconnected.",
         cure: "Use a port from the broker's listeners. If the port is right, read the broker's log: the broker may be \
-            starting, stuck, or at its connection limit.",
+            at its connection limit.",
     }
     CONTROLLER_PORT "controller-port" Error {
         title: "The port belongs to a controller",
@@ -261,7 +262,7 @@ kinds! {
             are down too, its leader rejects requests for committed offsets and end offsets, unless it runs Apache \
             Kafka or has unconfirmed.leader.reads.enable=true.",
         cure: "Start the controllers that are down. If they are running, check the network between them. If they \
-            cannot be started again, follow docs/recovery.md.",
+            cannot be started again, follow docs/recovery.md. --bootstrap-controller shows the state of each voter.",
     }
     VOTER_DOWN "voter-down" Warning {
         title: "A controller has lost contact with the quorum leader",
@@ -321,9 +322,9 @@ kinds! {
         title: "Partitions have no leader, because the election waits for an offline replica",
         consequence: "These partitions are unavailable. The offline replica may hold the only copy of records that \
             were acknowledged to producers.",
-        cure: "Start the offline broker with all its disks. If you cannot, run the command below. It shows the way \
-            out that loses least for each partition, and changes nothing without --yes. If the offline replica returns \
-            later, its broker moves the lost records into quarantine files. To list them, run \"milena storage aside\".",
+        cure: "If a broker above is down, start it with all its disks. If you cannot, or if it is already running, run \
+            the command below. It shows the way out that loses least, and changes nothing without --yes. If the \
+            replica returns later, its broker quarantines the lost records: \"milena storage aside\" lists them.",
     }
     LOG_DIR_MISSING "log-dir-missing" Error {
         title: "Partitions have no leader, and their log dir is missing on a broker",

@@ -40,7 +40,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use milena_config::{ProcessRoles, ServerConfig};
-use milena_controller::Controller;
+use milena_controller::{Controller, SharedStatus};
 use milena_replica::env::{self, FewTasks};
 use milena_storage::disk::{Disk, OsDisk};
 use milena_storage::env::Env;
@@ -89,7 +89,15 @@ impl Broker {
         env: Env,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
         // Without the box, every crate that awaits this would compile the node's tasks again.
-        Box::pin(startup::start(config, disk, env))
+        Box::pin(startup::start(config, disk, env, SharedStatus::default()))
+    }
+
+    /// Like [`Broker::start`], and keeps what the node waits for in `status`.
+    pub fn start_with_status(
+        config: ServerConfig,
+        status: SharedStatus,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(startup::start(config, Arc::new(OsDisk), env::system(), status))
     }
 
     /// The addresses on which the broker listens.

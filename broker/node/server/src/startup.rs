@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use futures_util::future::OptionFuture;
 use milena_config::{LiveConfig, ServerConfig, stored_listeners};
-use milena_controller::{Changes, Controller, ControllerConfig};
+use milena_controller::{Changes, Controller, ControllerConfig, SharedStatus};
 use milena_net::Connector;
 use milena_net::listener::SocketOptions;
 use milena_object_store::Store;
@@ -93,7 +93,13 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of sealed segments' indexes that stay in memory.
 const INDEX_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
-pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: Env) -> Result<Broker, StartError> {
+pub(crate) async fn start(
+    mut config: ServerConfig,
+    disk: Arc<dyn Disk>,
+    env: Env,
+    status: SharedStatus,
+) -> Result<Broker, StartError> {
+    status.begin("checking whether the log dirs need a migration from Apache Kafka");
     let disk: Arc<dyn Disk> = Arc::new(milena_storage::disk::PatientDisk::new(disk, std::thread::sleep));
     let guarded_clock = Arc::new(env::GuardedClock::new(env.clock));
     let env = Env { clock: Arc::clone(&guarded_clock) as _, ..env };
@@ -106,6 +112,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         && (join::has_joined(&config, &*disk)?
             || !crate::bootstrap_records::unpack_snapshot(&*disk, &config.metadata_log_dir)?)
     {
+        status.begin("migrating the log dirs from Apache Kafka, together with the other nodes");
         let dir = config.metadata_log_dir.display().to_string();
         Box::pin(adoption::adopt(config.clone(), source, &disk, &env))
             .await
@@ -113,6 +120,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     }
     Box::pin(adoption::await_adoption_by_others(&config, &*disk)).await?;
 
+    status.begin("loading the security settings, and opening the ports");
     let sasl = security::load(&mut config, &*disk)?;
     let undecided = age.check(&config, &*disk)?;
     let to_brokers = security::to_brokers(&config)?;
@@ -121,13 +129,18 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     }
     let store = config.remote.as_ref().map(|remote| milena_object_store::open(&remote.location)).transpose()?;
     let mut listeners = bind(&config)?;
+    status.begin("waiting until no controller of an incompatible release is running");
     Box::pin(upgrade::wait_for_older_controllers(&config, &disk, &env)).await?;
     if !undecided.is_empty() {
         new_node::mark(&config, &*disk)?;
     }
+    if config.joins_kafka() {
+        status.begin("waiting for the metadata of the Apache Kafka controllers");
+    }
     let entering = config.joins_kafka().then(|| Box::pin(join::enter(&mut config, &sasl, &disk)));
     let kafka = OptionFuture::from(entering).await.transpose().map_err(StartError::Moving)?;
 
+    status.begin("opening the log dirs");
     let descriptor_budget = descriptors::budget();
     let descriptors = Descriptors::new(descriptor_budget.files, INDEX_CACHE_BYTES);
     let found = log_dirs::open(&mut config, &disk, &descriptors).await?;
@@ -137,6 +150,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
     let quorum_directory_id = found.quorum_id;
     let presence = match found.meeting {
         Some(meeting) => {
+            status.begin("waiting for the other nodes in ZooKeeper");
             Some(meeting.attend(&mut config, &listeners, quorum_directory_id, found.cluster_id.clone()).await?)
         }
         None => None,
@@ -149,6 +163,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         describe_quorum(&config, found.cluster_id, quorum_directory_id, found.metadata_dir_meta.as_ref(), &*disk)?;
     let of_controller = security::of_controller(&mut controller_config, &config, &sasl)?;
     controller_config.has_lost_log = found.has_lost_metadata;
+    controller_config.status = status.clone();
     if let Some(presence) = &presence {
         presence.describe(&mut controller_config);
     }
@@ -173,6 +188,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         });
     }
     let is_replaced = opened.store.is_some() && replaced_metadata::is_noted(&*disk, &opened.config.metadata_log_dir)?;
+    status.begin("opening the logs of the partitions");
     let node = opened.into_node(&joined, sasl, to_brokers)?;
 
     let metadata_dir = Arc::new(MetadataLogDir::new(&disk, &node.config.metadata_log_dir, found.separate_metadata_dir));
@@ -190,6 +206,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
         metadata_task_stopped,
     );
     let metadata_task = tokio::spawn(updates);
+    status.begin("waiting for the active controller to unfence this broker");
     start_background_tasks(&node, disk, &mut background_tasks, &stopped).await?;
     if let Some(remote) = node.replicas.host().remote.get() {
         background_tasks.spawn(tiering::run(
@@ -202,6 +219,7 @@ pub(crate) async fn start(mut config: ServerConfig, disk: Arc<dyn Disk>, env: En
 
     let addresses = listeners.iter().flat_map(BoundListener::addresses).collect();
     listeners.extend(of_controller);
+    status.started();
     Ok(Broker {
         server: tokio::spawn(server::serve(Arc::clone(&node), listeners, descriptor_budget.connections, stopped)),
         background_tasks,
@@ -252,6 +270,7 @@ impl Opened {
         let directory_ids: Vec<Uuid> = usable.map(|directory| directory.id).collect();
 
         let (controller, cluster_id, broker_epoch) = loop {
+            controller_config.status.begin("opening the metadata log");
             let controller = match kafka {
                 Some(kafka) => kafka.clone(),
                 None => Controller::start(controller_config.clone(), Arc::clone(disk), env.clone()).await?,
@@ -259,6 +278,7 @@ impl Opened {
             if let Some(presence) = presence {
                 background_tasks.spawn(Arc::clone(presence).keep(controller.clone(), stopped.clone()));
             }
+            controller_config.status.begin("waiting for the active controller to register this node");
             let cluster_id = unless_refused(&controller, controller.cluster_id()).await?;
             directories.learn_cluster_id(&cluster_id)?;
             if !is_broker {
@@ -284,6 +304,7 @@ impl Opened {
             presence.conclude(config, &controller, controller_config.directory_id).await?;
         }
 
+        controller_config.status.begin("waiting for the metadata of the active controller");
         let mut changes = controller.changes();
         // The active controller may be on another node. Logs are opened only with metadata that includes the
         // registration.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, error::Error, os::unix::fs::MetadataExt as _, path::PathBuf, sync::Arc};
 
 use clap::Args;
-use milena_controller::METADATA_DIRECTORY;
+use milena_controller::{JoinCheck, METADATA_DIRECTORY};
 use milena_metadata::recovery::{Name, Origin, Recovered, recover};
 use milena_server::startup::{RESUME_COMMAND, StoppedNode};
 use milena_storage::{OsDisk, env::Env};
@@ -15,12 +15,15 @@ pub(in crate::cli) struct Arguments {
     /// The Kafka configuration file to use.
     #[arg(long, short)]
     config: PathBuf,
-    /// Other controllers whose disks have survived, and that will join the new quorum.
+    /// Other controllers that will join the new quorum, and whose brokers keep their replicas.
     #[arg(long, value_name = "NODE_ID", value_delimiter = ',', conflicts_with = "join")]
     keep: Vec<i32>,
     /// Do not create a quorum: quarantine this node's metadata log, and fetch the metadata from the running controllers.
     #[arg(long)]
     join: bool,
+    /// With --join: quarantine the metadata log even if no running controller has metadata that is as new.
+    #[arg(long, requires = "join", conflicts_with_all = ["keep", "current_metadata"])]
+    force: bool,
     /// This node's metadata log is its own, and not from a backup or a snapshot. Without this option, the new quorum
     /// pauses retention and compaction.
     #[arg(long, conflicts_with = "join")]
@@ -56,16 +59,33 @@ async fn open(arguments: &Arguments) -> Outcome {
 
     let env = milena_replica::env::system();
     let node = StoppedNode::open(config, Arc::new(OsDisk), &env).await?;
-    if arguments.join { join(arguments, &node) } else { found(arguments, &node, &env).await }
+    if arguments.join { join(arguments, &node, &env).await } else { found(arguments, &node, &env).await }
 }
 
-fn join(arguments: &Arguments, node: &StoppedNode) -> Outcome {
+async fn join(arguments: &Arguments, node: &StoppedNode, env: &Env) -> Outcome {
     let id = node.controller.node_id;
+    let check = node.check_join(env).await;
+    if check == JoinCheck::MayBeLastCopy && !arguments.force {
+        return Err(format!(
+            "Node {id} may have the last intact copy of the metadata: no active controller responds, and no running \
+             controller has metadata that is as new. Nothing was changed. Start the other controllers, and repeat this \
+             command. If they have lost their metadata, start node {id} as it is: its log then shows the way out. To \
+             give up this node's metadata anyway, add --force."
+        )
+        .into());
+    }
+
     say(&format!(
         "Node {id} keeps its partitions and fetches the metadata from the running controllers. Its replicas then \
          follow their leaders, and may truncate records that only this node has. Replicas that the new metadata does \
          not assign to this node are kept as -stray directories."
     ));
+    if check != JoinCheck::Leader {
+        say(&format!(
+            "Warning: no active controller responds. Node {id} cannot vote without its metadata, so it waits until the \
+             other controllers have a leader. Meanwhile its log says what they need."
+        ));
+    }
     if !arguments.yes {
         say("Nothing was changed. To continue, add --yes.");
         return Ok(());
@@ -123,13 +143,14 @@ async fn found(arguments: &Arguments, node: &StoppedNode, env: &Env) -> Outcome 
         }
         say("Nothing was changed. If the disk of another controller can be restored, try that first: once a majority \
             of the voters is running again, nothing is lost.");
-        say("To confirm that the other controllers are permanently lost, add --yes.");
+        say("To confirm that the metadata of the other controllers is permanently lost, add --yes.");
         return Ok(());
     }
 
     node.found(recovery, &recovered.image)?;
-    say(&format!("Node {id} is now the only voter. Start it first, and then start new nodes with empty log dirs."));
-    say("On each other node that has survived, run \"milena storage recover --join\" before you start it again.");
+    say(&format!("Node {id} is now the only voter. Start it first, and then start the other nodes."));
+    say("If another node still has its old metadata log, run \"milena storage recover --join -c FILE\" on that node \
+        before you start it. A node that replaces a lost one needs empty log dirs.");
     Ok(())
 }
 
@@ -137,8 +158,8 @@ async fn found(arguments: &Arguments, node: &StoppedNode, env: &Env) -> Outcome 
 fn describe(id: i32, gone: &BTreeSet<i32>, offset: i64, recovered: &Recovered) -> Vec<String> {
     let beginning = if gone.is_empty() {
         format!(
-            "Node {id} creates a new quorum, and no voter is declared lost. If no voter is lost, you need this command \
-             only after a restore from a backup."
+            "Node {id} creates a new quorum, and all brokers keep their replicas. You need this command only if most \
+             controllers have lost their metadata, or after a restore from a backup."
         )
     } else {
         format!(
@@ -147,15 +168,14 @@ fn describe(id: i32, gone: &BTreeSet<i32>, offset: i64, recovered: &Recovered) -
             list(gone)
         )
     };
-    let mut lines = vec![
-        beginning,
-        format!("Metadata changes after offset {offset} are lost."),
-        format!(
+    let mut lines = vec![beginning, format!("Metadata changes after offset {offset} are lost.")];
+    if !gone.is_empty() {
+        lines.push(format!(
             "{} partitions keep a replica that was in sync according to the recovered metadata. Any records that the \
              surviving replica had not received are lost.",
             recovered.in_sync.len()
-        ),
-    ];
+        ));
+    }
     let mut name_all = |partitions: &[Name], fate: &str| {
         if !partitions.is_empty() {
             lines.push(format!("{} partitions {fate}:", partitions.len()));

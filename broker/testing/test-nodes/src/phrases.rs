@@ -32,7 +32,7 @@ phrases! {
     /// A change of the voters has failed.
     VOTER_CHANGE_FAILED = "was not completed" in "controller/src/raft/voters.rs";
     /// A controller knows no active controller.
-    NO_QUORUM_LEADER = "quorum has no leader" in "controller/src/raft/leaderless.rs";
+    NO_QUORUM_LEADER = "quorum has no leader" in "controller/src/raft/missing_voters.rs";
     /// A mirror has stopped, and its target accepts records.
     PRODUCERS_CAN_WRITE = "Producers can write" in "broker/clients/tools/src/tools/cluster_mirrors/stop.rs";
     /// A dry run could not read the configuration of a Kafka broker.

@@ -85,7 +85,12 @@ fn judge_health(layout: &Layout, brokers: &[(i32, Activity)], kafka: &[i32]) -> 
             if brokers.iter().flat_map(|it| &it.1.without_log_dir).any(|it| (&it.0, &it.1) == (topic, index)) {
                 continue;
             }
-            let evidence = format!("the leader election of {topic}-{index} waits for broker {}", list(awaited));
+            let awaited = list(awaited.iter().map(|id| {
+                let is_unfenced = layout.nodes.contains_key(id) || layout.unlisted.contains(id);
+                let is_running = is_unfenced && !layout.silent.contains(id);
+                format!("broker {id} ({})", if is_running { "running" } else { "down or starting" })
+            }));
+            let evidence = format!("the leader election of {topic}-{index} waits for {awaited}");
             seen.add(&kinds::ELECTION_WAITING, evidence, [tool("recover-partitions", "")]);
         }
         for listener in &activity.default_passwords {
@@ -217,6 +222,15 @@ mod tests {
         assert_eq!(check(365, -1), ["certificate-expired"]);
         assert_eq!(check(28, 7 * 24 * HOUR_MS), [""; 0]);
         assert_eq!(check(28, 7 * 24 * HOUR_MS - 1), ["certificate-expiring"]);
+    }
+
+    /// The doctor advised to start a broker that was running.
+    #[test]
+    fn a_waiting_election_says_which_brokers_are_running() {
+        let brokers = [(1, Activity { waiting: vec![("t".to_owned(), 0, vec![2, 3])], ..Activity::default() })];
+        let findings = judge_health(&Layout::of(&["", ""], &[1, 2, 3], &[]), &brokers, &[]);
+        let evidence = "the leader election of t-0 waits for broker 2 (running), broker 3 (down or starting)";
+        assert_eq!(findings[0].evidence, [evidence]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 mod activity;
 mod application;
 mod configs;
+pub(crate) mod controllers;
 mod dead_letters;
 mod disks;
 mod groups;

@@ -31,7 +31,7 @@ pub(super) async fn examine(client: &mut Client, layout: &Layout) -> Result<Vec<
     Ok(seen.findings())
 }
 
-fn is_about_the_leader(error: &Error) -> bool {
+pub(super) fn is_about_the_leader(error: &Error) -> bool {
     is_of_class(error, "TimeoutException")
         || error.is(ResponseError::NotLeaderOrFollower)
         || (is_of_class(error, "DisconnectException") && error.message.ends_with("timed out"))
@@ -41,7 +41,7 @@ async fn client_is_served(client: &mut Client) -> bool {
     within(SHORT, client.metadata(Some(&[]))).await.is_ok()
 }
 
-fn judge(seen: &mut Observations, quorum: &PartitionData, brokers: usize) {
+pub(super) fn judge(seen: &mut Observations, quorum: &PartitionData, brokers: usize) {
     let voters = &quorum.current_voters;
     let ids = list(voters.iter().map(|voter| voter.replica_id.0));
     if voters.len() < 3 && brokers > 1 {

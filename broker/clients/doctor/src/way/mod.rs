@@ -149,6 +149,14 @@ impl Way {
     }
 }
 
+/// Returns the finding and its evidence if the client cannot use the port of a controller.
+pub(crate) async fn check_controller_port(settings: &Settings, address: &Address) -> Option<(&'static Kind, String)> {
+    match Box::pin(walk(settings, address)).await.end {
+        Ok(_) | Err(Stop::Controller) => None,
+        Err(stop) => Some((kind_of(&stop), format!("{address}: {stop}"))),
+    }
+}
+
 async fn walk_all(settings: &Settings, addresses: impl Iterator<Item = &Address>) -> Vec<Walk> {
     stream::iter(addresses).map(|address| Box::pin(walk(settings, address))).buffered(WALKS_AT_ONCE).collect().await
 }
@@ -161,7 +169,8 @@ fn kind_of(stop: &Stop) -> &'static Kind {
     match stop {
         Stop::Name(_) => &kinds::NAME_UNKNOWN,
         Stop::Tcp(_) => &kinds::PORT_UNREACHABLE,
-        Stop::NoResponse(_) => &kinds::NOT_KAFKA,
+        Stop::NotKafka(_) => &kinds::NOT_KAFKA,
+        Stop::NoResponse => &kinds::startup::NO_RESPONSE,
         Stop::Controller => &kinds::CONTROLLER_PORT,
         Stop::OnlyTls => &kinds::TLS_REQUIRED,
         Stop::OnlyPlainText => &kinds::TLS_NOT_OFFERED,
@@ -179,6 +188,9 @@ fn kind_of(stop: &Stop) -> &'static Kind {
 
 /// Returns a command that shows details of the failed step.
 fn command(stop: &Stop, address: &Address) -> Option<String> {
+    if matches!(stop, Stop::NoResponse) {
+        return Some("milena doctor --bootstrap-controller CONTROLLERS".to_owned());
+    }
     let connect = format!("openssl s_client -connect {} </dev/null", word(&address.to_string()));
     matches!(stop, Stop::Tls(_)).then(|| format!("{connect} | openssl x509 -noout -issuer -dates -ext subjectAltName"))
 }

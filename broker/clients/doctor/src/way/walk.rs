@@ -32,7 +32,10 @@ pub(super) struct Walk {
 pub(super) enum Stop {
     Name(String),
     Tcp(String),
-    NoResponse(String),
+    /// The port closes the connection, or responds in another protocol.
+    NotKafka(String),
+    /// The port accepts the connection, and then sends nothing.
+    NoResponse,
     Controller,
     OnlyTls,
     OnlyPlainText,
@@ -49,7 +52,8 @@ impl fmt::Display for Stop {
         match self {
             Self::Name(reason) => write!(formatter, "the DNS lookup fails: {reason}"),
             Self::Tcp(reason) => write!(formatter, "the TCP connection fails: {reason}"),
-            Self::NoResponse(reason) => write!(formatter, "TCP works, but a request fails: {reason}"),
+            Self::NotKafka(reason) => write!(formatter, "TCP works, but a request fails: {reason}"),
+            Self::NoResponse => formatter.write_str("TCP works, but the request times out"),
             Self::Controller => formatter.write_str("the port responds to ApiVersions, but does not serve Metadata"),
             Self::OnlyTls => {
                 formatter.write_str("a plain-text request fails, but the port responds to a TLS handshake")
@@ -119,6 +123,11 @@ impl Port<'_> {
             return Stop::Tcp(error.to_string());
         }
 
+        // A port with another security protocol would have closed the connection. The login may have timed out instead.
+        if error.message.ends_with("timed out") && own.log_in().await.is_ok() {
+            return Stop::NoResponse;
+        }
+
         let stop = match (self.mechanisms(Connector { sasl: None, ..own.clone() }).await, &own.tls) {
             (Ok(_), _) if own.sasl.is_some() => {
                 own.log_in().await.err().map(|error| Stop::Credentials(error.to_string()))
@@ -127,7 +136,7 @@ impl Port<'_> {
             (Err(_), Some(_)) => self.accepts_plain_text().await.then_some(Stop::OnlyPlainText),
             (Err(_), None) => self.accepts_tls().await.then_some(Stop::OnlyTls),
         };
-        stop.unwrap_or(Stop::NoResponse(error.message))
+        stop.unwrap_or(Stop::NotKafka(error.message))
     }
 
     async fn accepts_plain_text(&self) -> bool {

@@ -28,6 +28,9 @@ const DUPLICATE_RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// How long to wait for a stopped controller to report its failure.
 const FAILURE_WAIT: Duration = Duration::from_secs(1);
 
+const NO_RESPONSE: &str = "no active controller has responded within initial.broker.registration.timeout.ms. Check \
+    that a majority of the controllers is running, and that this node can reach them. Then start this node again";
+
 /// Waits for a `step` that depends on other controllers. Fails if they refuse this node for too long, or if its disk is
 /// an older copy.
 pub(super) async fn unless_refused<T>(controller: &Controller, step: impl Future<Output = T>) -> Result<T, StartError> {
@@ -192,10 +195,14 @@ async fn registration_error(controller: &Controller, error: SubmitError) -> Star
     if let Some(reason) = controller.refusal() {
         return StartError::Refused(reason);
     }
-    match controller.upgrade_obstacle().await {
-        Some(reason) => StartError::NotUpgraded(reason),
-        None => StartError::Registration(error.to_string()),
+    if let Some(reason) = controller.upgrade_obstacle().await {
+        return StartError::NotUpgraded(reason);
     }
+    StartError::Registration(match controller.no_leader() {
+        Some(no_leader) => no_leader.to_string(),
+        None if error == SubmitError::TimedOut => NO_RESPONSE.to_owned(),
+        None => error.to_string(),
+    })
 }
 
 /// Reports the state of the logs, asks to be unfenced, and waits until this broker has applied the resulting leadership

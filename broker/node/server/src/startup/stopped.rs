@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_config::ServerConfig;
-use milena_controller::{ControllerConfig, Recovery, quarantine_metadata};
+use milena_controller::{ControllerConfig, JoinCheck, Recovery, check_join, quarantine_metadata};
 use milena_metadata::MetadataImage;
 use milena_replica::replica::log_dirs::Directories;
 use milena_storage::disk::Disk;
@@ -40,6 +40,11 @@ impl StoppedNode {
     /// Reads its metadata log.
     pub fn metadata_log(&self) -> Result<Recovery, Box<dyn Error>> {
         Ok(Recovery::open(self.controller.clone(), Arc::clone(&self.disk))?)
+    }
+
+    /// Asks the running controllers whether they can replace its metadata log.
+    pub async fn check_join(&self, env: &Env) -> JoinCheck {
+        Box::pin(check_join(&self.controller, Arc::clone(&self.disk), env)).await
     }
 
     /// Quarantines the metadata log, so that the next startup fetches the log of the running controllers. Returns the
