@@ -20,6 +20,7 @@ pub(super) mod endpoints;
 pub(super) mod join;
 mod leave;
 mod release;
+mod repaired;
 mod security;
 mod survey;
 

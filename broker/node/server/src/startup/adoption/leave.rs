@@ -41,6 +41,7 @@ async fn check_with_metadata(config: &mut ServerConfig, dirs: &Dirs) -> Result<F
         Blocker::new(error.to_string(), "To skip the checks that need the metadata, add --without-metadata")
     })?;
     let mut findings = join::check_release(&image, config.node_id, dirs.log_dirs());
+    findings.refusals.extend(super::repaired::check(dirs, &image));
     if kept_security::is_used(config, &image) {
         findings.warnings.push(
             "This broker has dynamic configs for TLS or SASL. Until Kafka has reached its controller, it uses the \

@@ -215,6 +215,7 @@ fn check_image(copy: &MetadataCopy, image: &MetadataImage, checks: Checks) -> Fi
 fn check_dirs(config: &ServerConfig, dirs: &Dirs, image: &MetadataImage) -> Findings {
     let mut findings = release::check_dirs(image, dirs.log_dirs());
     findings.refusals.extend(release::check_groups(dirs.log_dirs()).refusals);
+    findings.refusals.extend(super::repaired::check(dirs, image));
     findings.refusals.extend(super::security::of_both_moves(config, image));
     if config.remote.is_some() && !config.static_config.contains_key("remote.log.storage.manager.class.name") {
         let warning = "Kafka does not start with tiered storage enabled and no storage plug-in. Remove \
