@@ -1,4 +1,4 @@
-//! The status of this node. Startup and the controller write it; the health checks and the controller's listener read it.
+//! The status of this node. Startup and the controller write it, and the health checks and the doctor read it.
 
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ const ALL: [i32; 3] = [1, 2, 3];
 /// A broker with a new disk waits for the session of its old disk to end.
 const SHORT_SESSION: &str = "broker.session.timeout.ms=3000\nbroker.heartbeat.interval.ms=500";
 
-/// Starts three nodes, writes records to all of them, and kills them. Returns the records in the order of their offsets.
+/// Starts three nodes, writes records to all of them, and kills them. Returns the records in order.
 fn after_an_outage() -> (Cluster, Vec<String>) {
     let mut cluster = Cluster::start_with(SHORT_SESSION);
     cluster.create_topic(&ALL);

@@ -12,7 +12,7 @@ kinds! {
         title: "The port accepts connections, but does not respond",
         consequence: "Clients time out.",
         cure: "The node may be starting, stuck, or at its connection limit. A starting Milena node says what it waits \
-            for in its log and on /readyz. The controllers also tell the command below, if its --command-config has the \
+            for in its log and on /readyz. The command below asks the controllers' listeners, and may need the \
             credentials of a node. If the node has started, check that the port is one of its listeners.",
     }
 }
