@@ -5,6 +5,7 @@ mod aged;
 #[expect(dead_code, reason = "each test program uses another part of the client")]
 #[path = "../client/mod.rs"]
 mod client;
+mod confirmed_plans;
 mod coordinators;
 mod damaged;
 mod degraded;
@@ -18,6 +19,8 @@ mod impostors;
 mod killed_clusters;
 mod long_link;
 mod lost;
+mod lost_majority;
+mod lost_markers;
 mod mirrored_losses;
 mod misrouted;
 mod moves;
@@ -26,8 +29,10 @@ mod outage_table;
 mod outages;
 mod pauses;
 mod quorum;
+mod ranked;
 mod rebuilt;
 mod recovered;
+mod refilled;
 mod restored;
 mod restored_topics;
 mod returned;
