@@ -2,7 +2,10 @@
 //!
 //! The caller finds the leaders, and decides what to do after an error or an empty response.
 
-use std::{cmp::Reverse, collections::BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use bytes::Bytes;
 use kafka_protocol::{
@@ -13,11 +16,13 @@ use kafka_protocol::{
     },
     protocol::Message,
 };
+use milena_mirror::gap::{self, Evidence, LocalStarts};
+use milena_net::kafka::ServerVersions;
 use milena_protocol::{BatchHeader, control_record::ControlRecordType};
 use uuid::Uuid;
 
 use crate::{
-    client::{Client, Error, Isolation, To, check, topic_name},
+    client::{Client, Error, Isolation, OffsetQuery, To, TopicPartition, check, timestamp, topic_name},
     records::Batch,
 };
 
@@ -59,6 +64,11 @@ impl<'a> Position<'a> {
     /// A position without epochs.
     pub fn new(topic: &'a str, topic_id: Uuid, partition: i32, offset: i64) -> Self {
         Self { topic, topic_id, partition, offset, leader_epoch: -1, last_fetched_epoch: -1 }
+    }
+
+    fn local_start_query(&self) -> OffsetQuery<'a> {
+        let Self { topic, partition, leader_epoch, .. } = *self;
+        OffsetQuery { topic, partition, leader_epoch, time: timestamp::EARLIEST_LOCAL }
     }
 }
 
@@ -127,6 +137,25 @@ impl Fetch {
             request.with_replica_state(ReplicaState::default().with_replica_id(self.replica_id.into()))
         }
     }
+}
+
+/// Asks a broker whether it has read `positions` from its own disk. Call it after a response that is
+/// [idle](gap::is_idle). Returns the evidence for each position.
+pub async fn evidence(client: &mut Client, broker: i32, positions: &[Position<'_>]) -> Result<Vec<Evidence>, Error> {
+    let versions = client.api_versions(To::Node(broker)).await?;
+    let local_starts = LocalStarts::of(&ServerVersions::from(&versions).apis);
+    let listed = if local_starts == LocalStarts::Listed {
+        let queries: Vec<_> = positions.iter().map(Position::local_start_query).collect();
+        client.offsets_on(broker, &queries, Isolation::Uncommitted, 0).await?
+    } else {
+        BTreeMap::new()
+    };
+
+    let read = |position: &Position<'_>| {
+        let start = listed.get(&TopicPartition::new(position.topic, position.partition));
+        (position.offset, local_starts.offset(start.and_then(|start| start.as_ref().ok()).copied()))
+    };
+    Ok(gap::evidence(&positions.iter().map(read).collect::<Vec<_>>()))
 }
 
 /// The whole batches of one partition in a Fetch response.

@@ -12,6 +12,7 @@ mod tests;
 use std::ops::Range;
 
 use milena_mirror::copy::batches::{Batch, first_gap, walk};
+use milena_mirror::gap::Evidence;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +22,7 @@ use crate::chunk::Extent;
 pub const FAILURE_TIMEOUT_MS: i64 = 30_000;
 /// A partition that needs more chains for one point is left out of it.
 const NEW_CHAINS_MAX: u32 = 10;
-/// This many responses without any record show that compaction has removed the last records of a log.
+/// After this many empty responses that prove no gap, a partition waits for the next round.
 const EMPTY_RESPONSES: u32 = 3;
 /// This many throttled responses in a row show that a batch is larger than the quota allows.
 const THROTTLED_RESPONSES: u32 = 5;
@@ -281,32 +282,34 @@ impl Partition {
         Ok(extent.map(|extent| (extent, &records[position..position + extent.size])))
     }
 
-    /// The response to [`Self::next_fetch`] had no error, and no records for any partition.
-    pub fn on_empty_response(&mut self, leader_epoch: LeaderEpoch, cleanup: Cleanup, now: Timestamp) {
+    /// The response to [`Self::next_fetch`] had no error, no records for any partition, and this high watermark.
+    /// Returns the reason if the partition begins to wait.
+    pub fn on_empty_response(
+        &mut self,
+        leader_epoch: LeaderEpoch,
+        high_watermark: Offset,
+        evidence: Evidence,
+        cleanup: Cleanup,
+        now: Timestamp,
+    ) -> Option<String> {
+        let offset = self.next_fetch(leader_epoch)?.offset;
+        let (target, _) = self.attempt.target?;
+        let evidence = if high_watermark < target { Evidence::Inconclusive } else { evidence };
+        if evidence.proves_gap(cleanup.compacts) {
+            self.attempt.empty_responses = 0;
+            self.on_gap_at_end(leader_epoch, target, now);
+            return None;
+        }
+
         self.attempt.empty_responses += 1;
         if self.attempt.empty_responses < EMPTY_RESPONSES {
-            return;
+            return None;
         }
         self.attempt.empty_responses = 0;
-
-        let must_compare = self.must_compare(leader_epoch);
-        let (Some(chain), Some((target, _))) = (&mut self.chain, self.attempt.target) else { return };
-        // A leader also responds without records while its remote storage is slow.
-        if !cleanup.compacts {
-            self.on_failure("the leader returns no records, although it has some", now);
-        } else if must_compare {
-            self.doubt("its last saved batch has changed in the source");
-        } else if chain.is_late_at(now) && self.attempt.new_chains == 0 {
-            self.doubt("compaction may have removed tombstones that were not saved");
-        } else {
-            let before = chain.clone();
-            chain.on_gap(now);
-            chain.end = target;
-            let check = chain.check_growth(&before, None);
-            self.passes(check);
-            self.attempt.has_new_gap = true;
-            self.note_progress();
-        }
+        let reason = evidence.explain(&(offset..target));
+        let is_first = self.attempt.failing_since.is_none();
+        self.on_failure(&reason, now);
+        is_first.then_some(reason)
     }
 
     /// The response was throttled and empty, and this partition was the first in the request.
@@ -391,6 +394,25 @@ impl Partition {
 
     fn must_compare(&self, leader_epoch: LeaderEpoch) -> bool {
         self.confirmed_in != Some(leader_epoch) && self.chain.as_ref().is_some_and(|chain| chain.last.is_some())
+    }
+
+    /// The source has proven that it has no records from the fetch offset up to `target`.
+    fn on_gap_at_end(&mut self, leader_epoch: LeaderEpoch, target: Offset, now: Timestamp) {
+        let must_compare = self.must_compare(leader_epoch);
+        let Some(chain) = &mut self.chain else { return };
+        if must_compare {
+            self.doubt("its last saved batch has changed in the source");
+        } else if chain.is_late_at(now) && self.attempt.new_chains == 0 {
+            self.doubt("compaction may have removed tombstones that were not saved");
+        } else {
+            let before = chain.clone();
+            chain.on_gap(now);
+            chain.end = target;
+            let check = chain.check_growth(&before, None);
+            self.passes(check);
+            self.attempt.has_new_gap = true;
+            self.note_progress();
+        }
     }
 
     /// Makes the next [`Self::on_log_start`] begin a new chain.

@@ -34,6 +34,7 @@ pub use routing::{Listing, Listings, MetadataNeed, Route};
 pub use session::{Limits, PartitionRequest, Session};
 
 use crate::api::Transaction;
+use crate::gap::Evidence;
 use cleanup_history::CleanupHistory;
 use lag::Lag;
 use routing::{Routing, Verdict};
@@ -42,8 +43,6 @@ use routing::{Routing, Verdict};
 const BACKOFF_MIN_MS: i64 = 50;
 /// The maximum backoff, and the interval between requests after the stop.
 const BACKOFF_MAX_MS: i64 = 3_000;
-/// How many empty responses to probes prove a gap before the source's end.
-const GAP_PROOFS: u8 = 3;
 
 /// Both clocks of the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,7 +104,8 @@ pub struct Fetch {
     pub compares: bool,
     /// Whether the source has more records for us.
     pub is_behind: bool,
-    /// Whether the fetch must go into a request with only probes, so that other partitions cannot cause an empty response.
+    /// Whether the copy needs [`Evidence`] for an empty response. The fetch goes into a request with only probes, so
+    /// that busy partitions cannot cause that response.
     pub is_probe: bool,
 }
 
@@ -175,8 +175,17 @@ enum Phase {
 struct Gap {
     offset: Offset,
     source_end: Offset,
-    proofs: u8,
-    next_probe_ms: i64,
+    state: GapState,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum GapState {
+    /// The source may have records there. `evidence` is the result of the last probe.
+    Unproven { evidence: Evidence, next_probe_ms: i64 },
+    /// The source has no records there, but may have removed tombstones that the copy needs.
+    Proven,
+    /// The copy lacks nothing up to `source_end`.
+    Crossed,
 }
 
 impl CopyMetadata {
@@ -187,6 +196,25 @@ impl CopyMetadata {
     fn copies(&self) -> bool {
         self.stored.stop_offset.is_none()
             && matches!(self.state, MirrorState::Mirroring | MirrorState::Stopping | MirrorState::Ending)
+    }
+}
+
+impl Gap {
+    /// An offset in remote storage needs no further probe, because it stays there.
+    fn is_probe_due(self, now: Now) -> bool {
+        let GapState::Unproven { evidence, next_probe_ms } = self.state else { return false };
+        evidence != Evidence::Remote && next_probe_ms <= now.steady_ms
+    }
+
+    /// What the copy waits for, once a probe has failed to prove the gap.
+    fn warning(self) -> Option<String> {
+        match self.state {
+            GapState::Unproven { evidence: Evidence::Inconclusive, .. } | GapState::Proven | GapState::Crossed => None,
+            GapState::Unproven { evidence, .. } => Some(format!(
+                "{}. The copy waits for them. To give them up, run --stop --force",
+                evidence.explain(&(self.offset..self.source_end))
+            )),
+        }
     }
 }
 
@@ -336,13 +364,12 @@ impl PartitionCopy {
             _ => (local.end, false),
         };
         let epoch = self.last_epoch.filter(|(_, end)| *end == offset && offset == local.end);
-        let is_due = |gap: Gap| gap.offset == offset && gap.proofs < GAP_PROOFS && gap.next_probe_ms <= now.steady_ms;
         let fetch = Fetch {
             offset,
             last_fetched_epoch: epoch.map_or(NO_LEADER_EPOCH, |(epoch, _)| epoch),
             compares,
             is_behind: !compares && self.lag.source_end().is_some_and(|end| end > offset),
-            is_probe: self.gap.is_some_and(is_due),
+            is_probe: self.gap.is_some_and(|gap| gap.offset == offset && gap.is_probe_due(now)),
         };
         Some(SourceRequest { route, fetch: Some(fetch), step: self.step, at: now })
     }
@@ -408,7 +435,7 @@ impl PartitionCopy {
 
     /// The offset below which our log has every record of the source.
     fn complete_up_to(&self, local: LocalLog) -> Offset {
-        let gap = self.gap.filter(|gap| gap.offset == local.end && gap.proofs >= GAP_PROOFS);
+        let gap = self.gap.filter(|gap| gap.offset == local.end && gap.state == GapState::Crossed);
         gap.map_or(local.end, |gap| gap.source_end)
     }
 

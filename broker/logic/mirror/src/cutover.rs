@@ -153,7 +153,9 @@ fn obstacle(partition: &Partition, quiet_ms: Option<i64>) -> Option<(&'static st
             let detail = format!("producer {} began it at offset {}", open.producer_id, open.first_offset);
             Some(("the end of a transaction", detail))
         }
-        (Some(lag), _) => Some(("the copy to catch up", format!("the lag is {lag} records{error}"))),
+        (Some(lag), _) => {
+            Some(("the copy to catch up", format!("the lag is {lag} records, from offset {} on{error}", progress.end)))
+        }
     }
 }
 

@@ -10,6 +10,7 @@ pub mod configs;
 pub mod copy;
 pub mod cutover;
 pub mod failback;
+pub mod gap;
 mod lag;
 pub mod offsets;
 pub mod patterns;

@@ -13,9 +13,6 @@ use milena_protocol::records::Header;
 
 use crate::api::State;
 
-/// How many responses without a batch show a gap.
-const GAP_PROOFS: u8 = 3;
-
 /// A result of a comparison.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Finding {
@@ -131,21 +128,6 @@ impl Stop {
     }
 }
 
-/// Detects that compaction has removed the last batches of a log. Every fetch at those offsets returns no batch.
-#[derive(Debug, Default)]
-pub struct EmptyResponses(u8);
-
-impl EmptyResponses {
-    /// Counts a response that has no batch for `offset` and reports the end offset `end`. Returns whether a gap up to
-    /// `end` is proven.
-    pub fn show_gap(&mut self, offset: i64, end: i64) -> bool {
-        self.0 += u8::from(offset < end);
-        let is_gap = self.0 == GAP_PROOFS;
-        self.0 %= GAP_PROOFS;
-        is_gap
-    }
-}
-
 /// Whether two whole batches differ at most in their leader epoch.
 pub fn is_same_batch(source: &[u8], copy: &[u8]) -> bool {
     const EPOCH: Range<usize> = 12..16;
@@ -245,14 +227,6 @@ mod tests {
         assert_eq!(judge(0..7, 0..20, State::Stopped, Some(&stop(false))), (0..7, "N".to_owned()));
         assert_eq!(judge(0..7, 12..20, State::Stopped, Some(&stop(false))).1, "NN");
         assert_eq!(judge(0..7, 0..20, State::Stopped, Some(&stop(true))), (0..7, "D".to_owned()));
-    }
-
-    #[test]
-    fn three_empty_answers_below_their_end_show_a_gap() {
-        let mut responses = EmptyResponses::default();
-        // A broker that throttles names no end.
-        let shown = [9, -1, 9, 5, 9, 9].map(|end| responses.show_gap(5, end));
-        assert_eq!(shown, [false, false, false, false, true, false]);
     }
 
     fn batch(leader_epoch: i32, values: [&str; 3]) -> Vec<u8> {

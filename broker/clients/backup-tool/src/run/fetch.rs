@@ -15,6 +15,7 @@ use milena_client::{
     Client, Isolation, check,
     fetch::{self, NAMES_VERSION, Position},
 };
+use milena_mirror::gap::{self, Evidence};
 use tokio::time::{Duration, sleep};
 use uuid::Uuid;
 
@@ -22,7 +23,7 @@ use super::brokers::Brokers;
 use super::topics::{Layout, Led, fail};
 use super::writer::Writer;
 use crate::error::Error;
-use crate::output::now;
+use crate::output::{now, warn};
 
 /// Maximum size of all brokers' responses together, unless a batch is larger.
 const RESPONSES_BYTES: i32 = 24 << 20;
@@ -68,12 +69,14 @@ pub(super) async fn fetch_once(
         let response = request.send(client, id, &positions).await?;
         // A broker ignores the connection for this long, which could exceed the timeout of the next request.
         sleep(Duration::from_millis(response.throttle_time_ms.clamp(0, 60_000) as u64)).await;
-        Ok(response)
+        let evidence =
+            if gap::is_idle(&response) { Box::pin(fetch::evidence(client, id, &positions)).await? } else { Vec::new() };
+        Ok((response, evidence))
     };
     for (wanted, response) in brokers.call_each(by_leader, call).await {
         match response {
-            Ok(response) => {
-                for (topic, extent, bytes) in take_response(&wanted, &response, manifest) {
+            Ok((response, evidence)) => {
+                for (topic, extent, bytes) in take_response(&wanted, &response, &evidence, manifest) {
                     writer.push(topic, extent, bytes).await?;
                 }
             }
@@ -90,10 +93,11 @@ pub(super) async fn fetch_once(
     Ok(true)
 }
 
-/// Returns the batches to save, with their topics.
+/// Returns the batches to save, with their topics. If the response is idle, `evidence` has an entry for each partition.
 fn take_response<'a>(
     wanted: &Wanted<'a>,
     response: &'a FetchResponse,
+    evidence: &[Evidence],
     manifest: &mut Manifest,
 ) -> Vec<(&'a str, Extent, &'a [u8])> {
     let mut taken = Vec::new();
@@ -111,10 +115,9 @@ fn take_response<'a>(
         return taken;
     }
 
-    // A remote read that times out returns nothing, but Kafka has charged it to the size of the response. So an empty
-    // response says nothing about the partitions after one that may be tiered.
-    let mut is_conclusive = true;
-    for (Led { topic, index, leader }, _) in wanted {
+    // Kafka may start only the first remote read of a request, so the later ones do not count as slow.
+    let mut has_remote_read = false;
+    for (at, (Led { topic, index, leader }, _)) in wanted.iter().enumerate() {
         let cleanup = manifest.topics[*topic].cleanup();
         let Some(partition) = manifest.partition_mut(topic, *index) else { continue };
         let Some(data) = found.get(&(*topic, *index)) else {
@@ -134,9 +137,15 @@ fn take_response<'a>(
                 Ok(None) => {}
                 Err(reason) => partition.on_failure(&reason, now()),
             }
-        } else if is_conclusive {
-            partition.on_empty_response(leader.epoch, cleanup, now());
-            is_conclusive = cleanup.compacts;
+        } else if let Some(&found) = evidence.get(at)
+            && found != Evidence::Inconclusive
+            && !has_remote_read
+        {
+            has_remote_read = found != Evidence::EmptyOnDisk;
+            if let Some(reason) = partition.on_empty_response(leader.epoch, data.high_watermark, found, cleanup, now())
+            {
+                warn(format_args!("Waiting for {topic}-{index}: {reason}."));
+            }
         }
     }
     taken
@@ -160,12 +169,13 @@ mod tests {
 
     use super::*;
 
-    /// Whether the last topic counts as complete after many empty responses. Each topic has this cleanup policy.
-    fn is_complete_without_records(topics: &[(&str, &str)]) -> bool {
+    /// Whether the last topic counts as complete after many empty responses. Each topic has a cleanup policy and a local
+    /// log start offset.
+    fn is_complete_without_records(topics: &[(&str, &str, i64)]) -> bool {
         let mut manifest = Manifest::default();
         let mut wanted = Wanted::new();
         let mut response = FetchResponse::default();
-        for (name, policy) in topics {
+        for (name, policy, _) in topics {
             let configs = [("cleanup.policy".to_owned(), (*policy).to_owned())].into();
             let mut topic = Topic { configs, partitions: vec![Partition::default()], ..Topic::default() };
             let cleanup = topic.cleanup();
@@ -174,19 +184,23 @@ mod tests {
 
             let led = Led { topic: name, index: 0, leader: Leader { node: 1, epoch: 0 } };
             wanted.push((led, topic.partitions[0].next_fetch(0).unwrap()));
-            let empty = FetchableTopicResponse::default().with_partitions(vec![PartitionData::default()]);
+            let data = PartitionData::default().with_high_watermark(3);
+            let empty = FetchableTopicResponse::default().with_partitions(vec![data]);
             response.responses.push(empty.with_topic(topic_name(name)));
             manifest.topics.insert((*name).to_owned(), topic);
         }
 
-        (0..10).for_each(|_| assert!(take_response(&wanted, &response, &mut manifest).is_empty()));
+        let reads: Vec<_> = topics.iter().map(|(.., local_start)| (0, Some(*local_start))).collect();
+        let evidence = gap::evidence(&reads);
+        (0..10).for_each(|_| assert!(take_response(&wanted, &response, &evidence, &mut manifest).is_empty()));
         manifest.partitions().last().unwrap().2.is_caught_up(0)
     }
 
     /// Slow remote reads of `events` made the backup save `users` as empty.
     #[test]
-    fn an_empty_response_says_nothing_about_partitions_after_one_that_may_be_tiered() {
-        assert!(is_complete_without_records(&[("table", "compact"), ("users", "compact")]));
-        assert!(!is_complete_without_records(&[("events", "delete"), ("users", "compact")]));
+    fn an_empty_response_says_nothing_about_a_request_with_a_remote_read() {
+        assert!(is_complete_without_records(&[("table", "compact", 0), ("users", "compact", 0)]));
+        assert!(!is_complete_without_records(&[("events", "delete", 2), ("users", "compact", 0)]));
+        assert!(!is_complete_without_records(&[("users", "compact", 2)]));
     }
 }

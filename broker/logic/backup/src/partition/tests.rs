@@ -106,8 +106,25 @@ impl World {
                 self.partition.on_failure("fenced", self.now);
             } else if !(self.start..=self.end()).contains(&fetch.offset) {
                 self.partition.on_divergence();
+            } else if self.random.random_ratio(1, 20) {
+                // Remote storage is slow.
+                for _ in 0..EMPTY_RESPONSES {
+                    self.partition.on_empty_response(
+                        leader_epoch,
+                        self.end(),
+                        Evidence::Remote,
+                        self.cleanup,
+                        self.now,
+                    );
+                }
             } else if bytes.is_empty() {
-                self.partition.on_empty_response(leader_epoch, self.cleanup, self.now);
+                self.partition.on_empty_response(
+                    leader_epoch,
+                    self.end(),
+                    Evidence::EmptyOnDisk,
+                    self.cleanup,
+                    self.now,
+                );
             } else if let Some((extent, bytes)) = self.partition.on_records(0, leader_epoch, &bytes, self.now).unwrap()
             {
                 let object = ObjectRef::new(Name { time_ms: 0, random: self.chunks.len() as u64 }, bytes);
@@ -269,15 +286,36 @@ fn a_users_build_keeps_the_last_range_after_a_broken_invariant() {
 }
 
 #[test]
-fn empty_responses_do_not_complete_a_topic_that_is_not_compacted() {
-    let mut world = world(0, false);
-    world.partition.on_log_start(0, world.cleanup, 0, 1);
-    for now in [0, FAILURE_TIMEOUT_MS] {
-        world.partition.on_end(5, now);
-        (0..EMPTY_RESPONSES).for_each(|_| world.partition.on_empty_response(0, world.cleanup, now));
-        assert!(!world.partition.is_caught_up(0));
+fn empty_responses_without_evidence_complete_no_partition() {
+    for (compacts, high_watermark, evidence) in [
+        (false, 5, Evidence::EmptyOnDisk),
+        (true, 4, Evidence::EmptyOnDisk),
+        (true, 5, Evidence::Remote),
+        (true, 5, Evidence::NoLocalStart),
+    ] {
+        let World { mut partition, cleanup, .. } = world(0, compacts);
+        partition.on_log_start(0, cleanup, 0, 1);
+        let mut warnings = Vec::new();
+        for now in [0, FAILURE_TIMEOUT_MS] {
+            partition.on_end(5, now);
+            for _ in 0..EMPTY_RESPONSES {
+                warnings.extend(partition.on_empty_response(0, high_watermark, evidence, cleanup, now));
+            }
+            assert!(!partition.is_caught_up(0), "{evidence:?} completes the partition");
+        }
+        let reason = partition.stale.unwrap();
+        assert!(reason.contains("the offsets 0 to 4"), "{reason}");
+        assert_eq!(warnings, [reason]);
     }
-    assert!(world.partition.stale.is_some());
+}
+
+#[test]
+fn one_empty_response_from_the_leaders_disk_completes_a_compacted_partition() {
+    let World { mut partition, cleanup, .. } = world(0, true);
+    partition.on_log_start(0, cleanup, 0, 1);
+    partition.on_end(5, 0);
+    assert_eq!(partition.on_empty_response(0, 5, Evidence::EmptyOnDisk, cleanup, 0), None);
+    assert!(partition.is_caught_up(0));
 }
 
 #[test]

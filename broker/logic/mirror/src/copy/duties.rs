@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use milena_metadata::mirror::{Finding, MirrorState, Parting, Reached};
 use milena_protocol::{LeaderEpoch, Offset};
 
-use super::{LocalLog, Now, PartitionCopy, Phase, batches};
+use super::{Gap, LocalLog, Now, PartitionCopy, Phase, batches};
 use crate::api::{Progress, Topic, Transaction};
 use crate::failback::follows_back;
 
@@ -238,8 +238,8 @@ impl PartitionCopy {
                  catch up. A higher delete.retention.ms at the source helps only after the copy has caught up"
             )
         });
-        let errors: Vec<String> =
-            known.error.iter().cloned().chain(lag_warning).chain(self.log_start_warning(local)).collect();
+        let errors = [known.error.clone(), self.gap.and_then(Gap::warning), lag_warning, self.log_start_warning(local)];
+        let errors: Vec<String> = errors.into_iter().flatten().collect();
         Progress {
             lag_records,
             lag_ms: lag_records.and_then(|lag| if lag == 0 { Some(0) } else { age_ms }),

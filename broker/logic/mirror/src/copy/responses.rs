@@ -10,11 +10,10 @@ use milena_protocol::{LeaderEpoch, Offset};
 
 use super::batches::{self, Batch};
 use super::routing::describe_error;
-use super::{
-    BACKOFF_MAX_MS, BACKOFF_MIN_MS, Fetch, GAP_PROOFS, Gap, LocalLog, Now, PartitionCopy, Phase, SourceRequest,
-};
+use super::{BACKOFF_MAX_MS, BACKOFF_MIN_MS, Fetch, Gap, GapState, LocalLog, Now, PartitionCopy, Phase, SourceRequest};
+use crate::gap::Evidence;
 
-/// How long a compacted partition gets no records before the first probe.
+/// How long a compacted partition gets no records before the first probe, and the pause between probes.
 const PROBE_DELAY_MS: i64 = 1_000;
 /// The backoff after an empty response at a gap. The source responds to such a fetch without waiting.
 const GAP_PAUSE_MS: i64 = 250;
@@ -32,8 +31,8 @@ pub enum SourceResponse {
         end: Offset,
         /// A range that covers the offsets that the source has declared lost. Only a Milena source reports them.
         lost: Range<Offset>,
-        /// Whether the response has no records of any partition, and was not throttled.
-        is_idle: bool,
+        /// Why there are no records. Only the response to a probe can be conclusive.
+        evidence: Evidence,
     },
     /// The source's log matches `last_fetched_epoch` at most below this offset.
     Diverging(Offset),
@@ -72,7 +71,7 @@ struct Served<'a> {
     records: Bytes,
     start: Offset,
     end: Offset,
-    is_idle: bool,
+    evidence: Evidence,
     local: LocalLog,
     now: Now,
 }
@@ -91,9 +90,9 @@ impl PartitionCopy {
             return None;
         }
         match (response, request.fetch) {
-            (SourceResponse::Records { records, start, end, lost, is_idle }, Some(fetch)) if end >= 0 => {
+            (SourceResponse::Records { records, start, end, lost, evidence }, Some(fetch)) if end >= 0 => {
                 self.source_lost = cover(&self.source_lost, &lost);
-                let served = Served { request, fetch, records, start, end, is_idle, local, now };
+                let served = Served { request, fetch, records, start, end, evidence, local, now };
                 return self.on_served(&served, last_batch).unwrap_or_else(|error| {
                     self.start_over(format!("the batches at offset {} cannot be read: {error}", fetch.offset), now);
                     None
@@ -143,7 +142,12 @@ impl PartitionCopy {
             return Ok(None);
         }
 
-        let is_exhausted = batches.is_empty() && (end <= fetch.offset || self.proves_gap(served));
+        let is_exhausted = if batches.is_empty() && end > fetch.offset {
+            self.proves_gap(served)
+        } else {
+            self.gap = None;
+            batches.is_empty()
+        };
         if !fetch.compares {
             return self.copy(served, &batches, is_exhausted);
         }
@@ -236,6 +240,9 @@ impl PartitionCopy {
         if gap.is_some_and(|gap| !self.may_cross(gap, served)) {
             return Ok(None);
         }
+        if is_exhausted && let Some(gap) = &mut self.gap {
+            gap.state = GapState::Crossed;
+        }
         self.source_start = served.start.min(fetch.offset);
         self.lag.on_end(end, request.at, now);
 
@@ -246,7 +253,6 @@ impl PartitionCopy {
         if local.is_empty() {
             self.lag.begin(Reached { offset: at, at_ms: request.at.wall_ms });
         }
-        self.gap = None;
         let records = served.records.slice(..batches.iter().map(Batch::size).sum::<usize>());
         let append =
             Append { moves_log: at != local.end, at, records, last_epoch: batches.last().and_then(Batch::epoch) };
@@ -267,23 +273,21 @@ impl PartitionCopy {
         }
     }
 
-    /// Counts a response without records below the source's end offset, and returns whether a gap is proven. A response
-    /// is also empty if the source reads from remote storage or has reached its size limit. So only idle responses
-    /// count, and only for a compacted topic, which is never tiered.
+    /// Processes a response without records below the source's end offset, and returns whether the source has proven
+    /// that it has none. Until then, a compacted partition sends probes.
     fn proves_gap(&mut self, served: &Served<'_>) -> bool {
-        let &Served { fetch, end, is_idle, local, now, .. } = served;
-        if self.tombstones_ms(self.reached(local)).is_none() {
-            return false;
-        }
-        let known = self.gap.filter(|gap| (gap.offset, gap.source_end) == (fetch.offset, end));
-        let new =
-            Gap { offset: fetch.offset, source_end: end, proofs: 0, next_probe_ms: now.steady_ms + PROBE_DELAY_MS };
-        let gap = self.gap.insert(known.unwrap_or(new));
-        if fetch.is_probe {
-            gap.proofs += u8::from(is_idle);
-            gap.next_probe_ms = now.steady_ms + if is_idle { GAP_PAUSE_MS } else { PROBE_DELAY_MS };
-        }
-        gap.proofs >= GAP_PROOFS
+        let &Served { fetch, end, evidence, local, now, .. } = served;
+        let is_compacted = self.tombstones_ms(self.reached(local)).is_some();
+        let state = match self.gap.filter(|gap| gap.offset == fetch.offset) {
+            Some(Gap { state: GapState::Proven | GapState::Crossed, source_end, .. }) if source_end == end => {
+                return true;
+            }
+            _ if evidence.proves_gap(is_compacted) => GapState::Proven,
+            Some(Gap { state: state @ GapState::Unproven { .. }, .. }) if !fetch.is_probe => state,
+            _ => GapState::Unproven { evidence, next_probe_ms: now.steady_ms + PROBE_DELAY_MS },
+        };
+        self.gap = is_compacted.then_some(Gap { offset: fetch.offset, source_end: end, state });
+        state == GapState::Proven
     }
 
     /// An empty log has no batch to compare. But it took its log start offset from the source, so the source must not

@@ -22,6 +22,7 @@ use milena_protocol::{LeaderEpoch, Offset, TopicPartition};
 use uuid::Uuid;
 
 use super::{SourceRequest, SourceResponse};
+use crate::gap::{self, Evidence, LocalStarts};
 
 /// The first version of Fetch with `last_fetched_epoch`, and the last one with topic names.
 const LAST_EPOCH_VERSION: i16 = 12;
@@ -29,6 +30,7 @@ const LAST_EPOCH_VERSION: i16 = 12;
 const PARTITION_BYTES_MIN: i32 = (1 << 20) + 4096;
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
+const EARLIEST_LOCAL: i64 = -4;
 /// The replica id for which ListOffsets returns the log end offset. It needs only a consumer's permissions.
 const DEBUGGING: BrokerId = BrokerId(-2);
 
@@ -171,10 +173,6 @@ impl Session {
             self.reset();
             return vec![refusal; count];
         }
-        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-        let has_records =
-            partitions.filter_map(|partition| partition.records.as_ref()).any(|records| !records.is_empty());
-        let is_idle = !has_records && response.throttle_time_ms <= 0;
         // A response also omits partitions when a quota throttles it, or when the session has ended.
         let omits_only_the_unchanged =
             response.session_id != 0 && (response.throttle_time_ms <= 0 || !response.responses.is_empty());
@@ -196,7 +194,7 @@ impl Session {
                 } else if partition.diverging_epoch.end_offset >= 0 {
                     SourceResponse::Diverging(partition.diverging_epoch.end_offset)
                 } else {
-                    SourceResponse::Records { records, start, end, lost, is_idle }
+                    SourceResponse::Records { records, start, end, lost, evidence: Evidence::Inconclusive }
                 });
             }
         }
@@ -209,7 +207,7 @@ impl Session {
                     start,
                     end,
                     lost,
-                    is_idle,
+                    evidence: Evidence::Inconclusive,
                 });
             }
         }
@@ -227,29 +225,38 @@ impl Session {
 impl PartitionRequest {
     /// The two ListOffsets that ask for the log starts and the high watermarks.
     pub fn bounds_requests(wanted: &[Self], version: i16) -> [ListOffsetsRequest; 2] {
-        [EARLIEST, LATEST].map(|timestamp| {
-            let partition = |it: &Self| {
-                ListOffsetsPartition::default()
-                    .with_partition_index(it.name.partition)
-                    .with_current_leader_epoch(if version >= 4 {
-                        it.request.route.leader_epoch
-                    } else {
-                        NO_LEADER_EPOCH
-                    })
-                    .with_timestamp(timestamp)
-            };
-            let topics = wanted.chunk_by(|one, next| one.name.topic == next.name.topic).map(|of_topic| {
-                let topic = ListOffsetsTopic::default().with_name(topic_name(&of_topic[0].name.topic));
-                topic.with_partitions(of_topic.iter().map(partition).collect())
-            });
-            ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect())
-        })
+        [EARLIEST, LATEST].map(|timestamp| Self::list_offsets(wanted, version, timestamp))
     }
 
     /// The ListOffsets that asks for the log end offsets.
     pub fn log_ends_request(wanted: &[Self], version: i16) -> ListOffsetsRequest {
-        let [_, ends] = Self::bounds_requests(wanted, version);
-        ends.with_replica_id(DEBUGGING)
+        Self::list_offsets(wanted, version, LATEST).with_replica_id(DEBUGGING)
+    }
+
+    /// The ListOffsets that asks for the local log start offsets. Only [`LocalStarts::Listed`] supports it.
+    pub fn local_starts_request(wanted: &[Self], version: i16) -> ListOffsetsRequest {
+        Self::list_offsets(wanted, version, EARLIEST_LOCAL)
+    }
+
+    /// Adds the evidence to the `responses` of an idle Fetch without a session. `listed` is the response to
+    /// [`Self::local_starts_request`], or empty if the source does not support that request.
+    pub fn add_evidence(
+        wanted: &[Self],
+        local_starts: LocalStarts,
+        listed: &ListOffsetsResponse,
+        responses: &mut [Option<SourceResponse>],
+    ) {
+        let listed = offsets(listed);
+        let read = |it: &Self| {
+            let start = listed.get(&(&*it.name.topic, it.name.partition)).copied().and_then(Result::ok);
+            (it.request.fetch.map_or(0, |fetch| fetch.offset), local_starts.offset(start))
+        };
+        let reads: Vec<_> = wanted.iter().map(read).collect();
+        for (response, found) in responses.iter_mut().zip(gap::evidence(&reads)) {
+            if let Some(SourceResponse::Records { evidence, .. }) = response {
+                *evidence = found;
+            }
+        }
     }
 
     /// Combines the responses to those requests into one response for each partition. A source may reject the request
@@ -273,6 +280,20 @@ impl PartitionRequest {
             }
         };
         wanted.iter().map(response_of).collect()
+    }
+
+    fn list_offsets(wanted: &[Self], version: i16, timestamp: i64) -> ListOffsetsRequest {
+        let partition = |it: &Self| {
+            ListOffsetsPartition::default()
+                .with_partition_index(it.name.partition)
+                .with_current_leader_epoch(if version >= 4 { it.request.route.leader_epoch } else { NO_LEADER_EPOCH })
+                .with_timestamp(timestamp)
+        };
+        let topics = wanted.chunk_by(|one, next| one.name.topic == next.name.topic).map(|of_topic| {
+            let topic = ListOffsetsTopic::default().with_name(topic_name(&of_topic[0].name.topic));
+            topic.with_partitions(of_topic.iter().map(partition).collect())
+        });
+        ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect())
     }
 }
 

@@ -1,6 +1,7 @@
 //! A copy between two logs in memory. The source responds as Kafka does.
 
 mod ending;
+mod evidence;
 mod gaps;
 mod history;
 mod losses;
@@ -22,6 +23,7 @@ use super::{
     Route, SourceRequest, SourceResponse,
 };
 use crate::api::Progress;
+use crate::gap::{self, Evidence};
 
 const SOURCE_ID: Uuid = Uuid::from_u128(7);
 const START_MS: i64 = 1_000_000;
@@ -50,6 +52,11 @@ fn sparse(first: Offset, end: Offset, epoch: i32, value: &str, keeps: impl Fn(Of
 
 fn batch(first: Offset, end: Offset, epoch: i32) -> Bytes {
     sparse(first, end, epoch, "a", |_| true)
+}
+
+/// A response from a log that starts at offset 0.
+fn fetched(records: Bytes, end: Offset) -> SourceResponse {
+    SourceResponse::Records { records, start: 0, end, lost: 0..0, evidence: Evidence::Inconclusive }
 }
 
 fn end_of(batch: &[u8]) -> Offset {
@@ -105,6 +112,10 @@ struct World {
     lower_end: Option<Offset>,
     /// The source's log end offset, if it tells that.
     log_end: Option<Offset>,
+    /// The source returns no records below this offset, because its remote storage is slow.
+    slow_end: Offset,
+    /// The source's local log start offset, if it tells that.
+    local_start: Option<Offset>,
     /// Replaces the Metadata of the source's three brokers. A missing one does not respond.
     listings: Option<Vec<Listing>>,
     /// Replaces the responses to Fetch and ListOffsets.
@@ -141,6 +152,8 @@ impl World {
             epoch_ends: Vec::new(),
             lower_end: None,
             log_end: None,
+            slow_end: 0,
+            local_start: Some(0),
             listings: None,
             response: None,
             findings: Vec::new(),
@@ -247,8 +260,14 @@ impl World {
             return SourceResponse::Refused(ResponseError::OffsetOutOfRange.code());
         }
         let served = self.source.batches.iter().filter(|batch| end_of(batch) > fetch.offset && end_of(batch) <= end);
-        let records: Bytes = served.take(2).flat_map(|batch| batch.iter().copied()).collect();
-        SourceResponse::Records { is_idle: records.is_empty(), records, start, end, lost: self.lost.clone() }
+        let count = if fetch.offset < self.slow_end { 0 } else { 2 };
+        let records: Bytes = served.take(count).flat_map(|batch| batch.iter().copied()).collect();
+        let evidence = if fetch.is_probe && records.is_empty() {
+            gap::evidence(&[(fetch.offset, self.local_start)])[0]
+        } else {
+            Evidence::Inconclusive
+        };
+        SourceResponse::Records { records, start, end, lost: self.lost.clone(), evidence }
     }
 
     fn take(&mut self, request: &SourceRequest, response: SourceResponse) {
@@ -436,7 +455,7 @@ fn nonsense_of_the_source_is_a_trouble() {
     let unordered: Bytes = [batch(30, 40, 3), batch(20, 30, 3)].concat().into();
     for records in [unordered, batch(0, 10, 3), batch(Offset::MAX - 1, Offset::MAX, 3), vec![0xff; 99].into()] {
         let mut world = World::caught_up();
-        world.response = Some(SourceResponse::Records { records, start: 0, end: 40, lost: 0..0, is_idle: false });
+        world.response = Some(fetched(records, 40));
         world.check_waits("cannot be read");
     }
 }
@@ -445,7 +464,7 @@ fn nonsense_of_the_source_is_a_trouble() {
 fn a_batch_that_is_cut_off_is_left_out() {
     let mut world = World::caught_up();
     let records = [batch(20, 30, 3), batch(30, 40, 3).slice(..70)].concat().into();
-    world.response = Some(SourceResponse::Records { records, start: 0, end: 40, lost: 0..0, is_idle: false });
+    world.response = Some(fetched(records, 40));
     world.run(STEP_MS);
     assert_eq!((world.ours.end, world.progress().lag_records), (30, Some(10)));
 }

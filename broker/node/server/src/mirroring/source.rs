@@ -22,6 +22,7 @@ use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest, MetadataResp
 use kafka_protocol::protocol::{Request, StrBytes};
 use milena_metadata::mirror::MirrorConfig;
 use milena_mirror::api;
+use milena_mirror::gap::LocalStarts;
 use milena_net::address::Address;
 use milena_net::kafka::{Connection, RequestError};
 use milena_protocol::api::API_VERSIONS;
@@ -362,6 +363,11 @@ impl SourceConnection {
     /// The highest version of a request that both sides support.
     pub(crate) fn version<R: Request>(&self) -> Result<i16, SourceError> {
         self.open.connection.version::<R>(i16::MAX).map_err(|error| self.open.peer.failed(Step::Request, &error))
+    }
+
+    /// How to learn this broker's local log start offsets.
+    pub(crate) fn local_starts(&self) -> LocalStarts {
+        LocalStarts::of(self.open.connection.versions())
     }
 
     /// Sends a request and waits for the response. The timeout restarts whenever bytes arrive.

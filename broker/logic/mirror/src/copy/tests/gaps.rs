@@ -101,18 +101,6 @@ fn a_topic_reports_what_it_has_reached_as_often_as_its_tombstones_need() {
 }
 
 #[test]
-fn empty_answers_of_a_tier_or_a_full_answer_are_no_gap() {
-    for (retention_ms, is_idle) in [(None, true), (Some(RETENTION_MS), false)] {
-        let mut world = World::caught_up();
-        world.compact(retention_ms);
-        world.response =
-            Some(SourceResponse::Records { records: Bytes::new(), start: 0, end: 30, lost: 0..0, is_idle });
-        world.run(30_000);
-        assert_eq!(world.progress().lag_records, Some(10));
-    }
-}
-
-#[test]
 fn a_raised_value_or_another_policy_counts_only_after_the_copy_has_caught_up() {
     for (later, has_new_leader) in [(Some(DAY_MS), false), (Some(DAY_MS), true), (None, false), (None, true)] {
         let mut world = paused_for(RETENTION_MS / 2);

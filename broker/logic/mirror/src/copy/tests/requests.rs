@@ -1,13 +1,17 @@
 //! The fetch session, and the other requests.
 
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse, MetadataResponse, TopicName};
+use kafka_protocol::messages::{
+    BrokerId, FetchRequest, FetchResponse, ListOffsetsResponse, MetadataResponse, TopicName,
+};
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use milena_protocol::TopicPartition;
 
 use super::*;
 use crate::copy::{Fetch, Limits, Listings, PartitionRequest, Session};
+use crate::gap::LocalStarts;
 
 const LIMITS: Limits = Limits { version: 17, wait_ms: 500, bytes: 16 << 20 };
 
@@ -50,7 +54,7 @@ fn an_idle_partition_is_in_no_request_and_keeps_its_answer() {
     let (mut session, both) = open();
     let (request, _) = session.request(&both, LIMITS);
     assert_eq!((request.session_id, request.session_epoch, named(&request)), (5, 1, vec![]));
-    let unchanged = SourceResponse::Records { records: Bytes::new(), start: 0, end: 9, lost: 0..0, is_idle: true };
+    let unchanged = fetched(Bytes::new(), 9);
     assert_eq!(session.responses(2, response(5, &[])), vec![Some(unchanged); 2]);
 
     let (request, _) = session.request(&[wanted(1, 12)], LIMITS);
@@ -104,6 +108,31 @@ fn requests_fit_every_version_and_name_topics_without_an_id() {
         let request = PartitionRequest::log_ends_request(&[wanted(0, 9)], version);
         assert_eq!((request.replica_id, request.topics[0].partitions[0].timestamp), (BrokerId(-2), -1));
     }
+}
+
+#[test]
+fn a_probe_gets_its_evidence_from_the_local_log_start() {
+    let both = [wanted(0, 5), wanted(1, 7)];
+    let request = PartitionRequest::local_starts_request(&both, 8);
+    assert!(request.topics[0].partitions.iter().all(|it| (it.timestamp, it.current_leader_epoch) == (-4, 3)));
+
+    let check = |local_starts, error_code, expected: [Evidence; 2]| {
+        let start = ListOffsetsPartitionResponse::default().with_offset(6).with_error_code(error_code);
+        let starts = vec![start.clone(), start.with_partition_index(1)];
+        let topic = ListOffsetsTopicResponse::default().with_name(request.topics[0].name.clone());
+        let listed = ListOffsetsResponse::default().with_topics(vec![topic.with_partitions(starts)]);
+        let mut responses = vec![Some(fetched(Bytes::new(), 9)); 2];
+        PartitionRequest::add_evidence(&both, local_starts, &listed, &mut responses);
+        for (response, expected) in responses.iter().zip(expected) {
+            let is_expected =
+                matches!(response, Some(SourceResponse::Records { evidence, .. }) if *evidence == expected);
+            assert!(is_expected, "{response:?}");
+        }
+    };
+    check(LocalStarts::Listed, 0, [Evidence::Remote, Evidence::Inconclusive]);
+    check(LocalStarts::Listed, ResponseError::FencedLeaderEpoch.code(), [Evidence::NoLocalStart; 2]);
+    check(LocalStarts::AllLocal, 0, [Evidence::EmptyOnDisk; 2]);
+    check(LocalStarts::Unknown, 0, [Evidence::NoLocalStart; 2]);
 }
 
 #[test]

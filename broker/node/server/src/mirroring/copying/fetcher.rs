@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ListOffsetsResponse};
 use milena_mirror::copy::{Limits, PartitionRequest, Session, SourceResponse};
+use milena_mirror::gap::{self, LocalStarts};
 use milena_system::memory_of_this_process;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -221,10 +222,10 @@ impl Fetcher {
             Box::pin(self.request_bounds(bounds)).await?;
         }
         if !probes.wanted.is_empty() {
-            bytes += Box::pin(self.fetch(probes, Some(Session::none()), SHORT_WAIT_MS)).await?;
+            bytes += Box::pin(self.probe(probes)).await?;
         }
         if !fetches.wanted.is_empty() {
-            bytes += Box::pin(self.fetch(fetches, None, wait_ms)).await?;
+            bytes += Box::pin(self.fetch(fetches, wait_ms)).await?;
         }
         Ok(bytes)
     }
@@ -250,26 +251,53 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Sends one Fetch. It uses the fetch session `other` if there is one, and this fetcher's own otherwise.
-    async fn fetch(
-        &mut self,
-        requests: &PartitionRequests<'_>,
-        mut other: Option<Session>,
-        wait_ms: i32,
-    ) -> Result<usize, SourceError> {
+    /// Sends one Fetch in this fetcher's session. Returns the size of the records.
+    async fn fetch(&mut self, requests: &PartitionRequests<'_>, wait_ms: i32) -> Result<usize, SourceError> {
         let mut connection = self.connect().await?;
-        let bytes = self.shared.response_bytes_max() as i32;
-        let limits = Limits { version: connection.version::<FetchRequest>()?, wait_ms, bytes };
-        let session = other.as_mut().unwrap_or(&mut self.session);
-        let (request, version) = session.request(&requests.wanted, limits);
+        let limits = self.limits(&connection, wait_ms)?;
+        let (request, version) = self.session.request(&requests.wanted, limits);
         let response = Box::pin(connection.call(&request, version)).await?;
         let throttle_time_ms = response.throttle_time_ms;
-        let responses = session.responses(requests.wanted.len(), response);
+        let responses = self.session.responses(requests.wanted.len(), response);
         (self.connection, self.has_warned) = (Some(connection), false);
 
         let bytes = self.distribute(requests, responses);
         throttle(throttle_time_ms).await;
         Ok(bytes)
+    }
+
+    /// Sends one Fetch without a session, and asks for evidence if the response is idle. Returns the size of the records.
+    async fn probe(&mut self, requests: &PartitionRequests<'_>) -> Result<usize, SourceError> {
+        let mut connection = self.connect().await?;
+        let mut session = Session::none();
+        let (request, version) = session.request(&requests.wanted, self.limits(&connection, SHORT_WAIT_MS)?);
+        let response = Box::pin(connection.call(&request, version)).await?;
+        let mut throttle_time_ms = response.throttle_time_ms;
+        let is_idle = gap::is_idle(&response);
+        let mut responses = session.responses(requests.wanted.len(), response);
+
+        if is_idle {
+            let local_starts = connection.local_starts();
+            let listed = if local_starts == LocalStarts::Listed {
+                let version = connection.version::<ListOffsetsRequest>()?;
+                let request = PartitionRequest::local_starts_request(&requests.wanted, version);
+                Box::pin(connection.call(&request, version)).await?
+            } else {
+                ListOffsetsResponse::default()
+            };
+            PartitionRequest::add_evidence(&requests.wanted, local_starts, &listed, &mut responses);
+            throttle_time_ms = listed.throttle_time_ms;
+        }
+        (self.connection, self.has_warned) = (Some(connection), false);
+
+        let bytes = self.distribute(requests, responses);
+        throttle(throttle_time_ms).await;
+        Ok(bytes)
+    }
+
+    fn limits(&self, connection: &SourceConnection, wait_ms: i32) -> Result<Limits, SourceError> {
+        let bytes = self.shared.response_bytes_max() as i32;
+        Ok(Limits { version: connection.version::<FetchRequest>()?, wait_ms, bytes })
     }
 
     async fn connect(&mut self) -> Result<SourceConnection, SourceError> {

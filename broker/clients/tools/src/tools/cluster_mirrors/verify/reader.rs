@@ -5,10 +5,10 @@ use std::{collections::VecDeque, ops::Range, time::Duration};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use milena_client::{
     Client, Error, Isolation, ResponseError, Topic, TopicPartition,
-    fetch::{Batches, Fetch, FetchedBatch, Position},
+    fetch::{self, Batches, Fetch, FetchedBatch, Position},
     records::corrupt,
 };
-use milena_mirror::verify::{EmptyResponses, Record};
+use milena_mirror::verify::Record;
 use milena_protocol::control_record::ControlRecordType;
 use tokio::time::{Instant, sleep};
 
@@ -22,7 +22,7 @@ const EMPTY_TIMEOUT: Duration = Duration::from_mins(1);
 /// A client of one cluster, with the leaders of the topic that it has read last.
 pub(super) struct Side {
     pub(super) client: Client,
-    /// Whether that topic is compacted. Then it is not tiered, and may have a gap before its end.
+    /// Whether that topic is compacted. Then it may have a gap before its end.
     pub(super) is_compacted: bool,
     /// Such as `the source`.
     name: &'static str,
@@ -58,6 +58,17 @@ impl Side {
         });
         let fetched = Box::pin(fetched).await;
         fetched.map_err(|error| Error { message: format!("{} cannot be read: {error}", self.name), ..error })
+    }
+
+    /// Whether the last fetch, which returned no records for `offset`, proves a gap up to the end offset in its response.
+    async fn proves_gap(&mut self, partition: &TopicPartition, offset: i64) -> bool {
+        let Some((_, topic)) = &self.topic else { return false };
+        let Some(leader) = topic.leaders.get(partition.partition as usize).copied().flatten() else { return false };
+        let positions = [Position::new(&partition.topic, topic.id, partition.partition, offset)];
+
+        // After an error, the reader fetches again.
+        let evidence = Box::pin(fetch::evidence(&mut self.client, leader.node, &positions)).await;
+        evidence.is_ok_and(|found| found[0].proves_gap(self.is_compacted))
     }
 
     /// The last stable offset. `offset` must be in the log, or its end.
@@ -176,19 +187,12 @@ impl<'a> Reader<'a> {
     /// The next batch; `None` at the end.
     pub(super) async fn batch(&mut self) -> Result<Option<FetchedBatch>, Error> {
         let (give_up, mut has_fetched) = (Instant::now() + EMPTY_TIMEOUT, false);
-        let mut empty_responses = EmptyResponses::default();
         while !self.offsets.is_empty() {
             let Some(batch) = self.batches.next_batch()? else {
                 if has_fetched {
                     self.side.pause(self.offsets.start, give_up).await?;
                 }
-                let end = self.fetch().await?;
-                if self.side.is_compacted
-                    && self.batches.is_empty()
-                    && empty_responses.show_gap(self.offsets.start, end)
-                {
-                    (self.offsets.start, self.has_gap) = (end, true);
-                }
+                self.fetch().await?;
                 has_fetched = true;
                 continue;
             };
@@ -221,18 +225,24 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Fetches the next batches. Returns the high watermark or the last stable offset, depending on the isolation
-    /// level.
-    async fn fetch(&mut self) -> Result<i64, Error> {
-        let partition_response =
-            self.side.fetch(self.partition, self.offsets.start, self.fetch_bytes, self.isolation).await?;
+    /// Fetches the next batches, or skips a gap at the end of the log.
+    async fn fetch(&mut self) -> Result<(), Error> {
+        let start = self.offsets.start;
+        let partition_response = self.side.fetch(self.partition, start, self.fetch_bytes, self.isolation).await?;
         if self.is_tail && partition_response.last_stable_offset >= 0 {
             self.offsets.end = partition_response.last_stable_offset;
         }
         self.batches = Batches::new(&partition_response);
-        Ok(match self.isolation {
+
+        // A throttled response has no end offset.
+        let end = match self.isolation {
             Isolation::Uncommitted => partition_response.high_watermark,
             Isolation::Committed => partition_response.last_stable_offset,
-        })
+        };
+        let may_be_gap = self.batches.is_empty() && start < end && partition_response.preferred_read_replica.0 < 0;
+        if may_be_gap && self.side.proves_gap(self.partition, start).await {
+            (self.offsets.start, self.has_gap) = (end, true);
+        }
+        Ok(())
     }
 }
