@@ -5,8 +5,9 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
-use milena_test_nodes::{Nodes, Process, run, until};
+use milena_test_nodes::{Nodes, PATIENCE, Process, run, until};
 
 use crate::support::{lone_node, milena};
 
@@ -142,7 +143,8 @@ fn force_gives_up_the_records_that_a_cutover_waits_for() {
 fn a_backup_waits_for_the_records_in_slow_remote_storage() {
     let (source, object) = slow_source();
     let mut saving = Process::spawn("the backup", &mut backup(&source, &source, "run"));
-    until("the backup says what it waits for", || saving.stderr().find(&format!("Waiting for t-0: {WAITING}")));
+    let has_said = |process: &Process| process.stderr().find(&format!("Waiting for t-0: {WAITING}"));
+    saving.try_until("it says what it waits for", PATIENCE, Duration::from_millis(50), has_said).unwrap();
 
     object.deliver();
     assert_eq!(saving.until_ended(), Some(0), "{}", saving.log());
@@ -164,8 +166,8 @@ fn a_log_whose_last_records_were_compacted_needs_no_force() {
     let target = mirror_of(&source);
     let mut stop = Process::spawn("the cutover", &mut target.command(STOP));
     check_succeeds(backup(&source, &source, "run"));
-    check_succeeds(backup(&source, &source, "restore --topics t --as restored"));
-    assert_eq!(content(&source, "restored", 1), "a restored:0:5");
+    check_succeeds(backup(&source, &target, "restore --topics t --as restored"));
+    assert_eq!(content(&target, "restored", 1), "a restored:0:5");
 
     assert_eq!(stop.until_ended(), Some(0), "{}", stop.log());
     assert_eq!(content(&target, "t", 1), "a t:0:5");
