@@ -216,6 +216,9 @@ pub(crate) struct NodeSimulation {
     /// Lets the brokers join a model of Kafka's controllers.
     #[arg(long)]
     joined: bool,
+    /// With `--only wide-outage-sweep`: runs only the case with this number.
+    #[arg(long)]
+    case: Option<String>,
 }
 
 /// Simulates whole nodes.
@@ -223,6 +226,7 @@ pub(crate) fn simulate_nodes(options: &NodeSimulation) -> Outcome<bool> {
     let mut command = simulator("simulate-nodes", options.seeds, options.seed)?;
     command.args(option("--only", options.only.as_deref())).args(option("--without", options.without.as_deref()));
     command.args(options.mirror.then_some("--mirror")).args(options.joined.then_some("--joined"));
+    command.args(option("--case", options.case.as_deref()));
     command.args(options.log.then_some(["--one", "--log"]).into_iter().flatten());
     Ok(run(&mut command).is_ok())
 }

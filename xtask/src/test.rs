@@ -46,7 +46,7 @@ const DISKS: [Line; 4] = [
 ];
 
 /// These only compute.
-const COMPUTATIONS: [Line; 9] = [
+const COMPUTATIONS: [Line; 11] = [
     ("xtask kafka-tests --lint", &[KafkaTests]),
     ("xtask schemas --lint", &[Kafka, SchemaClients, Linters]),
     ("simulate --seeds 100", &[]),
@@ -54,6 +54,8 @@ const COMPUTATIONS: [Line; 9] = [
     ("simulate-nodes --seeds 1 --seed 11 --only damage,kill,stop,cut,tiering,compaction,reassignments", &[]),
     ("simulate-nodes --seeds 1 --seed 109 --only outage-sweep", &[]),
     ("simulate-nodes --seeds 1 --seed 135 --only outage-sweep", &[]),
+    ("simulate-nodes --seeds 1 --seed 26 --only wide-outage-sweep", &[]),
+    ("simulate-nodes --seeds 1 --seed 44 --only wide-outage-sweep", &[]),
     ("simulate-nodes --joined --seeds 1 --only kafka-sessions,kill,stop,cut,empty-disk", &[]),
     ("simulate-nodes --mirror --seeds 1 --only standby,kill,cut", &[]),
 ];

@@ -10,6 +10,7 @@ mod coordinators;
 mod damaged;
 mod degraded;
 mod earlier;
+mod empty_responses;
 mod fetchers;
 mod format_6;
 mod former;

@@ -82,8 +82,11 @@ pub(crate) const PARTS: &[Part] = &[
         when: When::Long,
         tools: &[Librdkafka],
         input: TestBuild,
-        minutes: 5,
-        steps: &[Run(&["simulate-nodes --seeds 252 --only outage-sweep"])],
+        minutes: 10,
+        steps: &[
+            Run(&["simulate-nodes --seeds 252 --only outage-sweep"]),
+            Run(&["simulate-nodes --seeds 72 --only wide-outage-sweep"]),
+        ],
     },
     Part {
         name: "planted",

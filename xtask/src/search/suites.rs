@@ -42,6 +42,7 @@ pub(super) const SUITES: &[Suite] = &[
     simulation("sim-joined", "simulate-nodes --joined --seeds 5 --seed SEED"),
     simulation("sim-outages", "simulate-nodes --seeds 12 --seed SEED --only outage-table"),
     simulation("sim-outage-sweep", "simulate-nodes --seeds 42 --seed SEED --only outage-sweep"),
+    simulation("sim-wide-outages", "simulate-nodes --seeds 12 --seed SEED --only wide-outage-sweep"),
     real("cluster", "compat cluster-faults --rounds 1", CLUSTER),
     real("joined-full-load", "compat cluster-faults --joined --milena-leads --rounds 1", CLUSTER),
     real("corruption-tiered", "compat cluster-faults --damage --tiered --rounds 1", CLUSTER),

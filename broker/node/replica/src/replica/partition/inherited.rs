@@ -19,7 +19,7 @@ impl Partition {
         leader_epoch: LeaderEpoch,
         registration: &PartitionRegistration,
     ) {
-        let transactions = self.open_transactions(log, registration);
+        let transactions = self.describe_open_transactions(log, registration);
         let is_empty = transactions.is_empty();
         *self.inherited.lock() = InheritedTransactions::new(leader_epoch, transactions);
         if !is_empty {
@@ -27,7 +27,7 @@ impl Partition {
         }
     }
 
-    fn open_transactions(&self, log: &Log, registration: &PartitionRegistration) -> Vec<InheritedTransaction> {
+    fn describe_open_transactions(&self, log: &Log, registration: &PartitionRegistration) -> Vec<InheritedTransaction> {
         if self.reader.last_stable_offset(log.log_end_offset()) == log.log_end_offset() {
             return Vec::new();
         }
