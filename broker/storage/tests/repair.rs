@@ -321,3 +321,29 @@ fn a_power_cut_keeps_the_index_for_the_next_repair() {
         }
     }
 }
+
+/// The repair dropped all batches between two faults, because no index entry named one of them.
+#[test]
+fn two_faults_in_a_segment_without_its_index_cost_two_batches() {
+    let disk = SimDisk::new(1);
+    let mut log = Opener::sim(&disk).open();
+    let value = "x".repeat(1_000);
+    for _ in 0..20 {
+        append_batch(&mut log, batch(NOW, &[&value])).unwrap();
+    }
+    log.close(NOW).unwrap();
+
+    let dir = Opener::sim(&disk).dir;
+    let path = dir.join("00000000000000000000.log");
+    let mut bytes = disk.bytes(&path).unwrap();
+    let size = bytes.len() / 20;
+    for lost in [1, 18] {
+        bytes[lost * size..(lost + 1) * size].fill(0);
+    }
+    disk.set_bytes(&path, &bytes);
+    disk.remove_file(&path.with_extension("index")).unwrap();
+
+    let log = CorruptLog { disk: Arc::new(disk), dir, known_end_offset: 20, is_compacted: false };
+    let repair = log.inspect().unwrap();
+    assert_eq!(repair.losses().map(|loss| loss.offsets.clone()).collect::<Vec<_>>(), [1..2, 18..19]);
+}

@@ -4,6 +4,7 @@
 //!
 //! * After bad bytes, the scan continues where the bad batch's length points, if a header is there. Otherwise it searches
 //!   byte by byte, and trusts only batches that lead to an index entry or to the end of the file.
+//! * If the index is missing or ends early, batches also count once they are long enough to have had an entry.
 //! * A batch's offsets are *confirmed* if they adjoin those of the batch before or after it, or an end of the segment.
 //! * Bad bytes may end inside the next base offset. An unconfirmed batch after them is dropped if it seems to have moved.
 //! * If the offsets of two batches overlap, only the better confirmed one stays. If neither is confirmed, both are dropped.
@@ -22,6 +23,8 @@ use crate::scan::{BatchScan, HeaderScan, ScanError, ScannedBatch};
 
 /// The offsets of a segment fit into 31 bits after its base offset.
 pub(crate) const SEGMENT_OFFSETS_MAX: Offset = 1 << 31;
+/// The default of `index.interval.bytes`.
+const INDEX_INTERVAL_BYTES: u64 = 4096;
 
 /// Valid batches that follow each other in the file, with ascending offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,7 +100,7 @@ impl Scanner<'_> {
             } else {
                 follow(self.file, position..self.size, |scanned| {
                     is_running = pace(scanned.bytes.len());
-                    is_running && !self.is_indexed(scanned)
+                    is_running && !self.is_indexed(scanned, position)
                 })?
             };
 
@@ -119,12 +122,16 @@ impl Scanner<'_> {
     }
 
     /// Whether `.index` names this batch. A follower of Kafka indexes several batches at once, with the position of the
-    /// first and the offset of the last.
-    fn is_indexed(&self, scanned: &ScannedBatch<'_>) -> bool {
-        offset_index::first_from(self.index, scanned.position).is_some_and(|entry| {
-            let offset = self.offsets.start.saturating_add(entry.relative_offset.into());
-            u64::from(entry.position) == scanned.position && scanned.header.base_offset <= offset
-        })
+    /// first and the offset of the last. The valid batches before this one begin at `chain_start`.
+    fn is_indexed(&self, scanned: &ScannedBatch<'_>, chain_start: u64) -> bool {
+        let Some(entry) = offset_index::first_from(self.index, scanned.position) else {
+            // Without this, two faults would cost all batches between them. A torn write at the end of the log is no
+            // such fault, so batches in its value do not count.
+            let is_before_end = self.end_offset.is_some_and(|end| scanned.header.next_offset() <= end);
+            return is_before_end && scanned.position - chain_start > INDEX_INTERVAL_BYTES;
+        };
+        let offset = self.offsets.start.saturating_add(entry.relative_offset.into());
+        u64::from(entry.position) == scanned.position && scanned.header.base_offset <= offset
     }
 
     /// Where the next batch begins, if the length of the bad one is right.
