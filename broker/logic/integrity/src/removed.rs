@@ -66,6 +66,14 @@ impl Removed {
         self.offsets.iter().any(|it| it.start < offsets.end && offsets.start < it.end)
     }
 
+    /// Where a consumer's read from `start` must end, so that it skips no record that may come back.
+    pub fn readable_end(&self, start: Offset) -> Offset {
+        match self.offsets.iter().find(|it| it.end > start) {
+            Some(next) if !self.is_deferred => next.start,
+            _ => Offset::MAX,
+        }
+    }
+
     /// Decides after each peer that can be a source was asked.
     pub fn without_copy(&self, peers: &[Peer], has_leader: bool) -> WithoutCopy {
         // A reassignment away from a dead broker ends the wait. That broker keeps its old log.
@@ -109,6 +117,13 @@ mod tests {
         }
         assert_eq!(removed.without_copy(&[sound(2, false)], false), WithoutCopy::Lost);
         assert_eq!(removed.without_copy(&[], true), WithoutCopy::Lost);
+    }
+
+    #[test]
+    fn consumers_wait_only_while_the_offsets_are_pending() {
+        let pending = removed(5..7);
+        assert_eq!([0, 6, 7].map(|start| pending.readable_end(start)), [5, 5, Offset::MAX]);
+        assert_eq!(Removed { is_deferred: true, ..pending }.readable_end(0), Offset::MAX);
     }
 
     #[test]

@@ -26,7 +26,8 @@ pub(super) async fn upload(
     let end = closed.end_offset;
     // The other replicas would remove their copies of these records.
     if led.context.node.replicas.host().integrity.of(led.partition.id(), |it| it.removed.overlaps(&(base..end))) {
-        let reason = "milena repair has removed records of this segment, and another replica may still have them";
+        let reason = "milena repair has removed records of this segment, and another replica may still have them. \
+                      Start the brokers of all replicas, or reassign the partition away from those that are lost";
         return Err(TierError::Local(reason.to_owned()).into());
     }
 

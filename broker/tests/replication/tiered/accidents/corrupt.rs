@@ -83,3 +83,32 @@ fn a_plan_gives_up_tiered_offsets_only_after_their_corrupt_object_is_moved_away(
     fs::rename(&chunk, cluster.dir().join("moved")).unwrap();
     cluster.until_recovery_says("milena repair");
 }
+
+/// The manual's way out if the store is lost for good.
+#[test]
+fn a_plan_gives_up_tiered_offsets_after_tiering_is_disabled() {
+    let (mut cluster, _) = Cluster::with_corrupt_tiered_batch(&[1]);
+    let store = cluster.dir().join("store");
+    fs::rename(&store, cluster.dir().join("lost")).unwrap();
+    fs::create_dir(store).unwrap();
+
+    cluster.start(1);
+    cluster.check_plan_waits_for_store();
+    cluster.run("configs --alter --topic t --add-config remote.storage.enable=false,remote.log.delete.on.disable=true");
+    cluster.until_recovery_says("milena repair");
+}
+
+/// The repaired replica led with its hole, and consumers skipped a record that came back later.
+#[test]
+fn consumers_wait_for_a_removed_record_that_the_tier_may_have() {
+    let (mut cluster, _) = Cluster::with_corrupt_tiered_batch(&[1]);
+    assert!(cluster.repair(1, &["--yes"]).0);
+    cluster.without_store(|cluster| {
+        cluster.start(1);
+        let bytes = until("broker 1 leads", || cluster.fetch_at(1, 0)?.records.filter(|records| !records.is_empty()));
+        assert_eq!(batches(&bytes).count(), 1, "a consumer skips the removed record");
+        let error_code = until("broker 1 responds", || Some(cluster.fetch_at(1, 1)?.error_code));
+        assert_eq!(error_code, ResponseError::OffsetNotAvailable.code());
+    });
+    cluster.expect(0, &VALUES);
+}

@@ -223,6 +223,13 @@ impl Partition {
             return Ok(fetched);
         }
 
+        // A consumer would skip the records that `milena repair` has removed, and that are being copied back.
+        let readable_end = self.host.integrity.of(self.id(), |it| it.removed.readable_end(start));
+        if (readable_end..bounds.log_end_offset).contains(&start) {
+            return Err(AccessError::OffsetNotAvailable.into());
+        }
+        let upper_bound = upper_bound.min(readable_end);
+
         let plan = if spec.isolation == Isolation::ReadCommitted {
             let (plan, aborted) =
                 self.look_up(move |reader| reader.read_committed(start, max_bytes, upper_bound, min_one_batch)).await?;
