@@ -17,10 +17,16 @@ fn with_records(keys: &str, replicas: &[i32]) -> Cluster {
 }
 
 fn stop_and_repair(cluster: &mut Cluster, id: i32) {
+    stop_and_remove(cluster, id, &[LOST]);
+}
+
+fn stop_and_remove(cluster: &mut Cluster, id: i32, values: &[&str]) {
     cluster.stop(id);
-    // A Produce that has timed out may have written the record twice.
-    while cluster.has(id, LOST) {
-        rebuilt::corrupt(cluster, id, LOST);
+    for value in values {
+        // A Produce that has timed out may have written the record twice.
+        while cluster.has(id, value) {
+            rebuilt::corrupt(cluster, id, value);
+        }
     }
     let (succeeded, said) = cluster.repair(id, &["--yes"]);
     assert!(succeeded && said.contains("t-0 is repaired"), "{said}");
@@ -84,6 +90,20 @@ fn a_replica_that_returns_restores_the_removed_record_on_all_others() {
         });
         check_equal(&cluster);
     }
+}
+
+/// No source had the whole range, so the replica gave up a record that its peer had.
+#[test]
+fn a_repaired_replica_copies_the_start_of_a_range_whose_end_is_lost() {
+    let mut cluster = with_records("", &[1, 2]);
+    stop_and_remove(&mut cluster, 1, &[LOST, "value-08"]);
+    stop_and_remove(&mut cluster, 2, &["value-08"]);
+    cluster.launch(1);
+    cluster.launch(2);
+
+    cluster.until_printed(1, "of t-0 stay lost");
+    assert!(cluster.has(1, LOST), "a record is given up that the peer has");
+    until("a consumer gets the other records", || (served_records(&cluster, 1)? == RECORDS - 1).then_some(()));
 }
 
 #[test]

@@ -63,6 +63,8 @@ enum Step {
     Lost(Range<Offset>),
     /// Offsets that the segment may never have had.
     Gap(Range<Offset>),
+    /// The rest of an empty batch whose first offsets are copied back.
+    Empty(Range<Offset>),
 }
 
 /// The result of a repair.
@@ -136,7 +138,11 @@ impl SegmentRepair {
             Aim::Refused(_, recovery_point) => steps(&survey, survey.runs(0..survey.size, pace)?, *recovery_point),
             // Another repair may have split the segment.
             Aim::Refill(_) if replaced.len() > 1 => return Err(ScrubError::Changed),
-            Aim::Refill(removed) => steps(&survey, survey.runs_without(removed, pace)?, Offset::MAX),
+            Aim::Refill(removed) => {
+                let (runs, empty) = survey.runs_without(removed, pace)?;
+                let (all, bad_bytes) = steps(&survey, runs, Offset::MAX);
+                (keep_empty(all, &empty), bad_bytes)
+            }
             Aim::Corruption(_) | Aim::Gaps(_) => steps(&survey, survey.runs(0..survey.size, pace)?, Offset::MAX),
         };
         Ok(SegmentRepair {
@@ -180,6 +186,11 @@ impl SegmentRepair {
                 Step::Keep(run) => {
                     let run = run.clone();
                     self.keep(run, pace)?;
+                }
+                Step::Empty(offsets) => {
+                    let offsets = offsets.clone();
+                    let epoch = self.view.leader_epochs.epoch_for_offset(offsets.start).unwrap_or(NO_LEADER_EPOCH);
+                    self.add(&empty_batch(offsets, epoch))?;
                 }
                 Step::Lost(offsets) | Step::Gap(offsets) => {
                     offsets.start = offsets.start.max(self.view.log_start_offset);
@@ -407,4 +418,20 @@ fn steps(survey: &Survey, runs: Vec<Run>, torn_from: Offset) -> (VecDeque<Step>,
         steps.push_back(Step::Lost(last.offsets.end..survey.offsets.end.min(torn_from)));
     }
     (steps, bad_bytes)
+}
+
+/// Changes the steps so that the `empty` offsets get an empty batch, and are not requested.
+fn keep_empty(old: VecDeque<Step>, empty: &Range<Offset>) -> VecDeque<Step> {
+    let mut new = VecDeque::new();
+    for step in old {
+        match step {
+            Step::Lost(lost) if !empty.is_empty() && lost.contains(&empty.start) => {
+                new.push_back(Step::Lost(lost.start..empty.start));
+                new.push_back(Step::Empty(empty.clone()));
+                new.push_back(Step::Lost(empty.end..lost.end));
+            }
+            other => new.push_back(other),
+        }
+    }
+    new
 }

@@ -73,8 +73,15 @@ impl Survey {
     }
 
     /// The runs of the whole segment, without the batches that end in `removed`. No run spans these offsets.
-    pub(super) fn runs_without(&self, removed: &Range<Offset>, pace: &mut Pace<'_>) -> Result<Vec<Run>, ScrubError> {
+    ///
+    /// An empty batch that reaches beyond `removed` is left out, too. Its further offsets are returned with the runs.
+    pub(super) fn runs_without(
+        &self,
+        removed: &Range<Offset>,
+        pace: &mut Pace<'_>,
+    ) -> Result<(Vec<Run>, Range<Offset>), ScrubError> {
         let mut runs = Vec::new();
+        let mut empty = 0..0;
         for run in self.runs(0..self.size, pace)? {
             if run.offsets.end <= removed.start || run.offsets.start >= removed.end {
                 runs.push(run);
@@ -84,7 +91,10 @@ impl Survey {
             let mut sides: [Option<Run>; 2] = [None, None];
             self.read(&run, |scanned| {
                 let last_offset = scanned.header.last_offset();
-                if !removed.contains(&last_offset) {
+                let is_empty = scanned.batch.is_some() && scanned.header.records_count == 0;
+                if is_empty && scanned.header.base_offset < removed.end && last_offset >= removed.end {
+                    empty = removed.end..scanned.header.next_offset();
+                } else if !removed.contains(&last_offset) {
                     match &mut sides[usize::from(last_offset >= removed.end)] {
                         Some(side) => side.join(&Run::of(scanned)),
                         side @ None => *side = Some(Run::of(scanned)),
@@ -94,7 +104,7 @@ impl Survey {
             })?;
             runs.extend(sides.into_iter().flatten());
         }
-        Ok(runs)
+        Ok((runs, empty))
     }
 
     /// Reads the batches of a run again, until `visit` returns false.

@@ -1,8 +1,8 @@
 //! Copies back the offsets that `milena repair` has removed. [`Removed`] decides how long a replica waits for them.
 //!
-//! The replica first asks each peer, and then the tier, whether it has a whole range. A log that was never compacted
-//! then copies that range, and a compacted log is rebuilt. A peer that lacks the range may have copied the hole, so it
-//! is told to do the same.
+//! The replica first asks each peer, and then the tier, how much of a range it has. A log that was never compacted
+//! then copies the longest start of the range, and a compacted log is rebuilt from a peer that has all of it. A peer
+//! that lacks these offsets may have copied the hole, so it is told to do the same.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -43,21 +43,23 @@ impl Scrubber {
         let Removed { offsets, lacking, is_deferred } = &facts.integrity.removed;
         let mut repairs = Vec::new();
         for range in offsets {
-            let mut holders = Vec::new();
+            let mut ends = Vec::new();
             for broker in &sources.brokers {
                 let source = Source::Broker(*broker);
-                if !lacking.contains(broker) && self.has_range(target, source, range).await? {
-                    holders.push(source);
+                if !lacking.contains(broker) {
+                    ends.push((source, self.copyable_end(target, source, range).await?));
                 }
             }
             // The tier was asked before the repair was deferred.
-            let asks_tier = holders.is_empty() && !sources.needs_rebuild && !is_deferred;
-            if asks_tier && self.has_range(target, Source::Tier, range).await? {
-                holders.push(Source::Tier);
+            let asks_tier = ends.iter().all(|(_, end)| *end < range.end) && !sources.needs_rebuild && !is_deferred;
+            if asks_tier {
+                ends.push((Source::Tier, self.copyable_end(target, Source::Tier, range).await?));
             }
-            if holders.is_empty() {
+            let end = ends.iter().map(|(_, end)| *end).max().unwrap_or(range.start);
+            if end == range.start || (sources.needs_rebuild && end < range.end) {
                 continue;
             }
+            let holders: Vec<Source> = ends.iter().filter(|it| it.1 == end).map(|it| it.0).collect();
 
             // The lacking peers get the records, too.
             self.change_removed(target, |it| {
@@ -67,7 +69,7 @@ impl Scrubber {
             if sources.needs_rebuild {
                 return Ok(vec![Box::pin(self.refill_by_rebuild(target, offsets, &sources, &holders)).await?]);
             }
-            repairs.extend(Box::pin(self.refill_range(target, range, &sources, &holders)).await?);
+            repairs.extend(Box::pin(self.refill_range(target, range, end, &sources, &holders)).await?);
         }
 
         self.settle_without_copy(target, &facts, &sources).await?;
@@ -86,8 +88,17 @@ impl Scrubber {
         Sources { brokers, needs_rebuild }
     }
 
-    /// Reads the whole range from a source. An error says nothing about that source's records.
-    async fn has_range(&self, target: &Target, source: Source, range: &Range<Offset>) -> Result<bool, RepairError> {
+    /// Reads a range from a source, and returns the offset up to which it can be copied. An error says nothing about
+    /// that source's records.
+    async fn copyable_end(
+        &self,
+        target: &Target,
+        source: Source,
+        range: &Range<Offset>,
+    ) -> Result<Offset, RepairError> {
+        // A part of the range ends before its first transaction, whose marker may be in the rest.
+        let mut part_end = range.start;
+        let mut has_transaction = false;
         let mut start = range.start.max(target.reader.log_start_offset());
         while start < range.end {
             let wanted = target.reader.wanted(start..range.end);
@@ -101,32 +112,43 @@ impl Scrubber {
                 }
                 Source::Tier => self.piece_from_tier(target, &wanted).await.map_err(|error| error.reason),
             };
-            let Some(piece) = piece.map_err(RepairError::cheap)? else { return Ok(false) };
+            let Some(piece) = piece.map_err(RepairError::cheap)? else { return Ok(part_end) };
 
             // A compacted log also sends the empty batches of a repair. Those of its cleaner have a producer.
             let has_hole = batch_headers(&piece.batches).any(|it| it.records_count == 0 && !it.has_producer_id());
             if has_hole || piece.end_offset <= start {
-                return Ok(false);
+                return Ok(part_end);
+            }
+            for header in batch_headers(&piece.batches) {
+                has_transaction |= header.attributes.is_transactional();
+                if !has_transaction {
+                    part_end = header.next_offset();
+                }
             }
             start = piece.end_offset;
             self.throttle(target.partition_id, piece.batches.len()).await?;
         }
-        Ok(true)
+        Ok(range.end)
     }
 
+    /// Copies a range up to `end`. The next attempt asks for its rest.
     async fn refill_range(
         self: &Arc<Self>,
         target: &Target,
         range: &Range<Offset>,
+        end: Offset,
         sources: &Sources,
         holders: &[Source],
     ) -> Result<Vec<String>, RepairError> {
-        let ranges = std::slice::from_ref(range);
+        let part = range.start..end;
         let _lane = self.lane(target, false).await;
-        let repairs =
-            self.repair_segments(target, std::iter::once(Aim::Refill(range.clone())), REASON, holders).await?;
-        self.tell_lacking_peers(target, ranges, sources, holders).await;
-        self.forget_removed(target, ranges);
+        let repairs = self.repair_segments(target, std::iter::once(Aim::Refill(part.clone())), REASON, holders).await?;
+        self.tell_lacking_peers(target, std::slice::from_ref(&part), sources, holders).await;
+        self.change_removed(target, |it| {
+            let rests = it.offsets.iter().map(|old| if old == range { end..old.end } else { old.clone() });
+            let rests = rests.filter(|rest| !rest.is_empty()).collect();
+            it.keep_only(rests);
+        });
         Ok(repairs)
     }
 
