@@ -5,6 +5,7 @@
 
 mod cache;
 mod chunk;
+mod consent;
 mod health;
 mod limits;
 mod marker;
@@ -38,6 +39,7 @@ use uuid::Uuid;
 use cache::Cache;
 pub use chunk::CachedChunk;
 use chunk::ChunkFiles;
+pub(crate) use consent::{accepted_loss, consent_command};
 use health::{Health, Request};
 use limits::RateLimiter;
 pub(crate) use limits::{Gate, GatePermit};

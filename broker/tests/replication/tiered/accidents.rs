@@ -286,23 +286,6 @@ fn a_running_leader_notices_that_the_store_has_lost_its_tier() {
     cluster.until_doctor_says("manifest (list of segments)");
 }
 
-/// The elected replica waited for ever for the producers in that index.
-#[test]
-fn a_damaged_index_keeps_no_replica_from_starting() {
-    let mut cluster = Cluster::tiered(&[1]);
-    cluster.tier(&["a", "b"]);
-    cluster.stop(1);
-    fs::remove_dir_all(cluster.log_of(1, 0)).unwrap();
-    fs::write(cluster.objects("index").pop().unwrap(), "damaged").unwrap();
-
-    cluster.start(1);
-    cluster.alter_config(ConfigResourceType::Topic, "local.retention.ms", Some("-1"));
-    assert_eq!(cluster.produce_with(1, "c"), 2);
-    cluster.expect(0, &["a"]);
-    cluster.reassign(&[1, 2]);
-    cluster.until_in_sync(&[1, 2]);
-}
-
 /// An empty tier let the leader raise the log start at once, and its follower deleted the only copy.
 #[test]
 fn a_gap_before_the_first_upload_comes_from_another_replica_too() {

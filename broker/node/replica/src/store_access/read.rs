@@ -14,7 +14,7 @@ use milena_protocol::{Offset, Timestamp, TopicIdPartition};
 use milena_storage::{AbortedTransaction, TimestampOffset, batch_headers, first_record_in, snapshot};
 use milena_tier::{CHUNK_BYTES, Catalog, Kind, Object, ObjectId, Segment, SegmentIndex};
 
-use super::{CachedChunk, READS_OF_A_LOST_OBJECT, Remote, TierError, reread};
+use super::{CachedChunk, READS_OF_A_LOST_OBJECT, Remote, TierError, consent_command, reread};
 use crate::env::{self, FewTasks};
 
 /// Chunks that are downloaded ahead of a sequential reader. With 100 ms of latency they allow more than 100 MB/s.
@@ -27,7 +27,8 @@ pub(crate) type Wake = Box<dyn FnOnce() + Send>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Download {
     Records(Offset),
-    Producers(Offset),
+    /// The producers at an offset, with the loss that the operator has accepted.
+    Producers(Offset, Option<u64>),
     /// A chunk of the segment that serves this offset.
     Ahead(Offset, u32),
 }
@@ -90,17 +91,18 @@ impl Remote {
         partition_id: TopicIdPartition,
         tier: &Tier,
         offset: Offset,
+        accepted_loss: Option<u64>,
         wake: impl FnOnce() -> Wake,
     ) -> Result<(Offset, Bytes), TierError> {
         let cached = self.restarts.peek((partition_id, tier.first_version, offset));
         if matches!(cached, Err(TierError::NotYet)) {
-            self.download(partition_id, *tier, Download::Producers(offset), Some(wake()));
+            self.download(partition_id, *tier, Download::Producers(offset, accepted_loss), Some(wake()));
         }
         cached.map(|restart| (*restart).clone())
     }
 
-    /// As [`Remote::cached_producers`], but reads from the store. A lost index is skipped. If the last index is lost
-    /// too, the result has no producers.
+    /// As [`Remote::cached_producers`], but reads from the store. An unreadable index is skipped. If the last one is
+    /// unreadable too, the read fails. Only if `accepted_loss` names its upload, the result has no producers.
     ///
     /// A segment was uploaded when all its transactions had ended, so none is open. Their markers may be gone with the log.
     pub(crate) async fn producers(
@@ -108,6 +110,7 @@ impl Remote {
         partition_id: TopicIdPartition,
         tier: &Tier,
         mut offset: Offset,
+        accepted_loss: Option<u64>,
     ) -> Result<(Offset, Bytes), TierError> {
         loop {
             let segment = self.segment(partition_id, tier, offset - 1).await?;
@@ -116,6 +119,9 @@ impl Remote {
                 Ok(index) => index.producers.clone(),
                 Err(error) if !error.is_lost() || !self.is_lost_for_good(partition_id, &segment).await? => {
                     return Err(error);
+                }
+                Err(_) if end >= tier.end() && accepted_loss != Some(segment.id.nonce) => {
+                    return Err(self.wait_for_producers(partition_id, segment.id));
                 }
                 Err(error) => {
                     self.note_loss(format!(
@@ -137,6 +143,20 @@ impl Remote {
             };
             return Ok((end, snapshot::without_transactions(&producers).into()));
         }
+    }
+
+    /// Reports the wait for an index to the doctor, and returns the error for the log.
+    fn wait_for_producers(&self, partition_id: TopicIdPartition, id: ObjectId) -> TierError {
+        // The doctor cuts a line after 500 characters.
+        let message = format!(
+            "a replica waits for the producer state in the unreadable object {}. Restore it. To accept duplicates of \
+             retried batches instead, run: {}",
+            id.object(Kind::Index),
+            consent_command(id)
+        );
+        let error = TierError::Local(format!("{message} (the object's prefix is {})", self.prefix(partition_id)));
+        self.note_loss(message);
+        error
     }
 
     /// Whether the index of a segment is lost in a store that has its first chunk. An unmounted store has neither.
@@ -366,9 +386,10 @@ impl Remote {
         let (offset, ahead) = match download {
             Download::Records(offset) => (offset, None),
             Download::Ahead(offset, number) => (offset, Some(number)),
-            Download::Producers(offset) => {
+            Download::Producers(offset, accepted_loss) => {
                 let key = (partition_id, tier.first_version, offset);
-                return self.restarts.get(key, self.producers(partition_id, tier, offset)).await.map(drop);
+                let producers = self.producers(partition_id, tier, offset, accepted_loss);
+                return self.restarts.get(key, producers).await.map(drop);
             }
         };
         let segment = self.segment(partition_id, tier, offset).await?;

@@ -15,14 +15,12 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::led::LedPartition;
-use crate::store_access::TierError;
+use crate::store_access::{TierError, accepted_loss, consent_command};
 
 /// Maximum manifests of one listing.
 const MANIFESTS_MAX: usize = 100_000;
 /// A rebuild reads every index, so one that has failed is not repeated sooner.
 const REBUILD_INTERVAL: Duration = Duration::from_mins(10);
-/// With this default of all brokers, the operator lets one leader continue without an unreadable upload.
-const ACCEPT_LOSS: &str = "remote.log.accept.loss";
 
 /// The result of a search in a store that is ahead of the metadata.
 pub(super) struct Newer {
@@ -101,7 +99,7 @@ pub(super) async fn search(
     if is_short(found.as_ref()) {
         let segment = newest_segment(led, read_version, awaits_tier).await?;
         if let Some(object) = unreadable.or(segment) {
-            let is_accepted = is_loss_accepted(led, object);
+            let is_accepted = accepted_loss(&led.context.image()) == Some(object.id.nonce);
             let mut has_newest = false;
             if let Some(segment) = segment.filter(|it| is_accepted || !rebuilds.has_failed_lately(it.id, tier)) {
                 match remote.rebuild_newer_catalog(partition_id, tier, read_version).await? {
@@ -171,26 +169,15 @@ fn counts(kind: Kind, size: u64, awaits_tier: bool) -> bool {
     kind == Kind::Index || (!awaits_tier && size != BATCH_HEADER_BYTES as u64)
 }
 
-/// The value of [`ACCEPT_LOSS`] that gives up `object`. It names one upload, so it allows no later loss.
-fn consent(object: Object) -> String {
-    format!("{:016x}", object.id.nonce)
-}
-
-fn is_loss_accepted(led: &LedPartition, object: Object) -> bool {
-    let image = led.context.image();
-    image.configs.default_broker().get(ACCEPT_LOSS).is_some_and(|value| value.trim() == consent(object))
-}
-
 /// Reports the wait to the doctor, and returns the error for the log.
 fn wait_for(led: &LedPartition, object: Object) -> TierError {
     let (partition, remote) = (&led.partition, &led.context.remote);
     // The doctor cuts a line after 500 characters.
     let message = format!(
         "{} waits for the object {object}, whose upload is unreadable or incomplete, and may have records that this \
-         broker lacks. Restore the objects. To give up these records, run: milena configs --bootstrap-server ADDRESS \
-         --alter --entity-type brokers --entity-default --add-config {ACCEPT_LOSS}={}",
+         broker lacks. Restore the objects. To give up these records, run: {}",
         partition.topic_partition,
-        consent(object)
+        consent_command(object.id)
     );
     let error = TierError::Local(format!("{message} (the object's prefix is {})", remote.prefix(partition.id())));
     remote.note_loss(message);

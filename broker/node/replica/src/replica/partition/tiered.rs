@@ -20,7 +20,7 @@ use milena_storage::{Log, LogReader, MirrorPhase, Reason, StorageError, Timestam
 
 use super::reading::{Check, FetchSpec, Fetched, Found, Isolation, LocalRange};
 use super::{AccessError, Partition, PartitionError, Published, invariants};
-use crate::store_access::{Remote, TierError, Wake};
+use crate::store_access::{Remote, TierError, Wake, accepted_loss};
 
 impl Partition {
     /// Its tier, if it is tiered.
@@ -233,7 +233,8 @@ impl Partition {
         let remote = self.remote()?;
         let is_empty = self.reader.log_start_offset() == self.reader.log_end_offset();
         let offset = if is_empty && remote.begins_at_the_end() { tier.end() } else { offset };
-        match remote.cached_producers(self.id(), &tier, offset, || self.wake()) {
+        let accepted = accepted_loss(&self.host.newest_image());
+        match remote.cached_producers(self.id(), &tier, offset, accepted, || self.wake()) {
             Err(TierError::NotYet) => Err(AccessError::OffsetNotAvailable.into()),
             outcome => Ok(Some(outcome?)),
         }
@@ -281,8 +282,12 @@ impl Partition {
     ) -> Result<(), PartitionError> {
         let tier = self.tier_in(&self.host.image());
         let has_records = milena_tier::needs_restart(&tier, tier.end());
-        let producers =
-            if has_records { Some(self.remote()?.producers(self.id(), &tier, tier.end()).await?.1) } else { None };
+        let accepted = accepted_loss(&self.host.newest_image());
+        let producers = if has_records {
+            Some(self.remote()?.producers(self.id(), &tier, tier.end(), accepted).await?.1)
+        } else {
+            None
+        };
 
         self.with_log(|log| {
             let image = self.host.image();
