@@ -152,6 +152,35 @@ fn the_messages_lead_out_of_an_outage_with_a_wiped_and_a_corrupt_disk() {
     assert_consumer_gets(&cluster, &written);
 }
 
+/// The wiped node gave no advice, and exited because "another node" with its id was the leader.
+#[test]
+fn a_wiped_former_leader_names_the_survivor() {
+    let mut cluster = Cluster::start_with(SHORT_SESSION);
+    let leader = until("a controller is active", || cluster.controller_of(1));
+    let survivor = leader % 3 + 1;
+    kill_all(&mut cluster);
+    fs::remove_dir_all(cluster.log_dir(leader)).unwrap();
+    cluster.launch(survivor);
+    cluster.launch(leader);
+
+    cluster.until_printed(leader, &format!("on node {survivor}. That loses"));
+    let log = cluster.log(leader);
+    assert!(!log.contains("another node with node.id"), "{log}");
+}
+
+/// The node only advised to start a controller that was running and had refused it.
+#[test]
+fn a_node_with_the_log_of_the_old_quorum_says_that_it_is_refused() {
+    let (mut cluster, _) = after_an_outage();
+    let done = run_on(&cluster, 1, "milena storage recover -c FILE --keep 2,3 --yes");
+    assert_eq!(done.code, Some(0), "{done:?}");
+    cluster.start(1);
+    cluster.launch(2);
+
+    cluster.until_printed(2, "A controller has refused this node");
+    assert!(cluster.log(2).contains("has separated one of the nodes"), "{}", cluster.log(2));
+}
+
 /// `recover --join` moved the last metadata log away, and reported success.
 #[test]
 fn join_keeps_a_metadata_log_that_no_running_controller_can_replace() {

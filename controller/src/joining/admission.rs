@@ -97,7 +97,10 @@ async fn request_join(peers: &Peers, pool: &Pool, id: i32, member: NodeId, role:
         Ok(Response::NotLeader { leader: Some(leader) }) if leader.id == member.id && leader != member => {
             format!("another node with node.id {} is the leader", member.id)
         }
-        Ok(_) => return Err("it is not the leader".to_owned()),
+        Ok(_) => {
+            peers.refusals.withdraw(&peers.name(id));
+            return Err("it is not the leader".to_owned());
+        }
         Err(error) => return Err(error.to_string()),
     };
     peers.refusals.note(&peers.name(id), &reason);

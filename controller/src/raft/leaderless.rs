@@ -34,6 +34,9 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for querying a voter before the warning.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// A controller that refuses this node counts as unreachable, and does not say whether it leads.
+const REFUSED: &str = "A controller has refused this node, so the others may be running and have a leader: first read \
+    the reason in this node's log";
 
 /// The last leader that contacted this node, and when.
 #[derive(Debug, Default)]
@@ -47,6 +50,11 @@ impl LeaderHeard {
 
     pub(crate) fn last(&self) -> Option<(i32, Instant)> {
         *self.0.borrow()
+    }
+
+    /// Whether a leader has contacted this node too recently to count as missing.
+    pub(crate) fn is_recent(&self) -> bool {
+        self.is_within(LEADERLESS_TIMEOUT)
     }
 
     fn is_within(&self, time: Duration) -> bool {
@@ -148,9 +156,8 @@ pub(crate) async fn report_before_admission(node: &RaftNode, peers: &Arc<Peers>)
     loop {
         let survey = Survey::take(node, peers).await;
         // A controller that refuses this node does not say whether it leads.
-        let may_have_leader = survey.of_leaders().next().is_some()
-            || node.leader_heard.is_within(LEADERLESS_TIMEOUT)
-            || peers.refusals.oldest().is_some();
+        let may_have_leader =
+            survey.of_leaders().next().is_some() || node.leader_heard.is_recent() || peers.refusals.oldest().is_some();
         if may_have_leader || survey.voters.is_empty() {
             peers.status.set_no_leader(None);
         } else {
@@ -219,7 +226,10 @@ impl Survey {
 
     /// Logs why there is no leader, and publishes it in the node's status. Only the log gets addresses and errors.
     fn report(&self, peers: &Peers) {
-        let no_leader = missing_voters::explain(&self.voters);
+        let mut no_leader = missing_voters::explain(&self.voters);
+        if peers.refusals.oldest().is_some() {
+            no_leader.remedy = format!("{REFUSED}. {}", no_leader.remedy);
+        }
         if self.errors.is_empty() {
             tracing::warn!("{no_leader}");
         } else {

@@ -29,7 +29,8 @@ impl RaftNode {
         let mut guard = self.membership_lock.lock().await;
         let watch = self.watch();
         if watch.led_term().is_none() {
-            return Response::NotLeader { leader: watch.leader() };
+            // The stored vote still names a leader whose disk was emptied, and that node would take it for a duplicate.
+            return Response::NotLeader { leader: watch.leader().filter(|_| self.leader_heard.is_recent()) };
         }
         let (members, is_changing) = self.members();
         // This includes a voter that has lost the controller role: it votes until it is removed.
