@@ -103,7 +103,7 @@ tools! {
     "replica-verification" => replica_verification, ReplicaVerificationTool, "Compare the records of replicas";
     "verify" => verify, VerifyCommand, "Check, compare and repair the replicas on the brokers now";
     "recover-partitions" => recover_partitions, RecoverPartitionsCommand, "Show and take the way out that loses least for partitions that wait";
-    "transactions" => transactions, TransactionsCommand, "List, describe and abort transactions, and find hanging transactions", COMMANDS;
+    "transactions" => transactions, TransactionsCommand, "List, describe, abort and commit transactions, and find hanging transactions", COMMANDS;
     "delete-records" => delete_records, DeleteRecordsCommand, "Delete the records before an offset";
     "dump-log" => dump_log, DumpLogSegments, "Print segments, indexes and producer snapshots";
     "e2e-latency" => e2e_latency, EndToEndLatency, "Measure the time from a producer to a consumer";

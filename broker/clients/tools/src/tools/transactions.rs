@@ -201,6 +201,13 @@ async fn end(client: &mut Client, options: &Options, result: TransactionResult) 
         (producer, epoch, coordinator.max(0))
     };
     let attempt = async |client: &mut Client| {
+        // A failed attempt may have written its marker. A second marker would end the producer's next transaction.
+        if let Some(start) = start {
+            let found = producers(client, std::slice::from_ref(&partition), None).await?;
+            if !found.into_values().flatten().any(|it| it.current_txn_start_offset == start) {
+                return Ok(());
+            }
+        }
         transactions::write_marker(client, &partition, producer, epoch, coordinator_epoch, result).await
     };
     let verb = if result == TransactionResult::Commit { "commit" } else { "abort" };
