@@ -102,7 +102,8 @@ impl TransactionShard {
         let mut fates = BTreeMap::new();
         for stored in self.transactions.values() {
             let completed = stored.history.completed.map(|(producer, _)| producer.producer_id);
-            let ids = [stored.value.producer_id, stored.value.previous_producer_id].into_iter().chain(completed);
+            // The previous producer id proves nothing: a client can name any id in its first InitProducerId.
+            let ids = std::iter::once(stored.value.producer_id).chain(completed);
             for index in ids.filter_map(|id| by_producer.get(&id)).flatten() {
                 fates.insert(*index, fate(&open[*index], stored));
             }

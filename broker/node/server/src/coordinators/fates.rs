@@ -1,7 +1,8 @@
 //! TransactionFates, a request of our own: a leader asks what has become of transactions that are open in its logs.
 //!
-//! A log does not know the transactional id, so the request goes to every coordinator. Its body is a JSON array with the
-//! producer id, producer epoch, topic and partition of each transaction. The response has one byte for each.
+//! A log does not know the transactional id, so the request goes to every coordinator. Its body is JSON: the offset
+//! of the sender's metadata, and the producer id, producer epoch, topic and partition of each transaction. The response
+//! has one byte for each.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,6 +26,8 @@ use super::runtime::Runtime;
 
 /// A broker that takes longer is left out, so that it does not delay the responses of the others.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a broker waits for the sender's metadata, before it responds that it knows nothing.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A byte of the response is a position in this list.
 const FATES: [Option<Fate>; 6] = [
@@ -36,6 +39,9 @@ const FATES: [Option<Fate>; 6] = [
     Some(Fate::Unknown),
 ];
 
+/// The producer id, producer epoch, topic and partition of a transaction in a request.
+type Row = (ProducerId, ProducerEpoch, String, i32);
+
 /// Sends and serves TransactionFates.
 pub(crate) struct Fates {
     pub(super) replicas: Arc<Replicas>,
@@ -46,9 +52,11 @@ pub(crate) struct Fates {
 impl Fates {
     /// The fate of each transaction. It is `None` if no coordinator that has responded knows the producer.
     pub(super) async fn find(&self, open: &[OpenTransaction]) -> Vec<Option<Fate>> {
-        let body = encode_request(open);
+        let metadata_offset = self.replicas.image().offset;
+        let body = encode_request(metadata_offset, open);
         let remote = self.other_coordinators().into_iter().map(|broker| self.find_remote(broker, &body));
-        let (local, remote) = join(timeout(RESPONSE_TIMEOUT, self.find_local(open.into())), join_all(remote)).await;
+        let local = timeout(RESPONSE_TIMEOUT, self.find_local(metadata_offset, open.into()));
+        let (local, remote) = join(local, join_all(remote)).await;
 
         let mut fates = local.unwrap_or_else(|_| vec![None; open.len()]);
         for response in remote {
@@ -61,9 +69,9 @@ impl Fates {
 
     /// Handles the body of a request, and returns the body of the response.
     pub(crate) async fn serve(&self, body: &[u8]) -> Result<Vec<u8>, ResponseError> {
-        let open = decode_request(body).ok_or(ResponseError::InvalidRequest)?;
+        let (metadata_offset, open) = decode_request(body).ok_or(ResponseError::InvalidRequest)?;
         let code = |fate: Option<Fate>| FATES.iter().position(|known| *known == fate).unwrap_or(0) as u8;
-        Ok(self.find_local(open).await.into_iter().map(code).collect())
+        Ok(self.find_local(metadata_offset, open).await.into_iter().map(code).collect())
     }
 
     fn other_coordinators(&self) -> BTreeSet<i32> {
@@ -73,8 +81,14 @@ impl Fates {
         leaders.filter(|leader| ![NO_LEADER, self.brokers.id].contains(leader)).collect()
     }
 
-    async fn find_local(&self, open: Arc<[OpenTransaction]>) -> Vec<Option<Fate>> {
+    async fn find_local(&self, metadata_offset: i64, open: Arc<[OpenTransaction]>) -> Vec<Option<Fate>> {
         let mut fates = vec![None; open.len()];
+        // A coordinator that an election has replaced may still have its lease. It would report a transaction of its
+        // successor as over, and the leader would hold it for the operator.
+        if timeout(METADATA_TIMEOUT, self.replicas.applied(metadata_offset)).await.is_err() {
+            return fates;
+        }
+
         for reply in self.transactions.call_all(|| TransactionRequest::FindFates(Arc::clone(&open))).await {
             if let Ok(TransactionReply::Fates(found)) = reply {
                 for (index, fate) in found {
@@ -96,19 +110,19 @@ impl Fates {
     }
 }
 
-fn encode_request(open: &[OpenTransaction]) -> Vec<u8> {
+fn encode_request(metadata_offset: i64, open: &[OpenTransaction]) -> Vec<u8> {
     let rows = open.iter().map(|it| (it.producer.producer_id, it.producer.producer_epoch, &*it.topic, it.partition));
-    serde_json::to_vec(&rows.collect::<Vec<_>>()).expect("JSON can encode numbers and strings")
+    serde_json::to_vec(&(metadata_offset, rows.collect::<Vec<_>>())).expect("JSON can encode numbers and strings")
 }
 
-fn decode_request(body: &[u8]) -> Option<Arc<[OpenTransaction]>> {
-    let rows: Vec<(ProducerId, ProducerEpoch, String, i32)> = serde_json::from_slice(body).ok()?;
+fn decode_request(body: &[u8]) -> Option<(i64, Arc<[OpenTransaction]>)> {
+    let (metadata_offset, rows): (i64, Vec<Row>) = serde_json::from_slice(body).ok()?;
     let open = rows.into_iter().map(|(producer_id, producer_epoch, topic, partition)| OpenTransaction {
         producer: ProducerIdAndEpoch { producer_id, producer_epoch },
         topic: topic.into(),
         partition,
     });
-    Some(open.collect())
+    Some((metadata_offset, open.collect()))
 }
 
 #[cfg(test)]
@@ -119,9 +133,11 @@ mod tests {
     fn a_request_is_read_again_unless_it_is_cut_off() {
         let producer = ProducerIdAndEpoch { producer_id: 7, producer_epoch: 3 };
         let open = [OpenTransaction { producer, topic: "t".into(), partition: 5 }];
-        let body = encode_request(&open);
-        assert_eq!(body, br#"[[7,3,"t",5]]"#);
-        assert_eq!(*decode_request(&body).unwrap(), open);
+        let body = encode_request(90, &open);
+        assert_eq!(body, br#"[90,[[7,3,"t",5]]]"#);
+        let (metadata_offset, decoded) = decode_request(&body).unwrap();
+        assert_eq!(metadata_offset, 90);
+        assert_eq!(*decoded, open);
         assert!((0..body.len()).all(|length| decode_request(&body[..length]).is_none()));
     }
 }

@@ -26,6 +26,11 @@ fn fate_after(version: i16, steps: &str) -> Option<Fate> {
             "markers" => _ = driver.settle(),
             "timeout" => driver.sleep(600_000),
             "init" => producer = driver.init(None).unwrap(),
+            "claim" => {
+                driver.log.clear();
+                driver.reload();
+                producer = driver.init(Some(producer)).unwrap();
+            }
             "last-epoch" => producer = driver.set_epoch(LAST_EPOCH),
             "reload" => driver.reload(),
             "compact" => _ = driver.log.drain(..driver.log.len() - 1).count(),
@@ -79,4 +84,6 @@ fn a_result_is_told_only_for_the_only_transaction_of_an_epoch() {
 #[test]
 fn another_producer_has_no_fate() {
     assert_eq!(fate_after(2, "add commit markers"), None);
+    // A new transactional id names the writer as its previous producer.
+    assert_eq!(fate_after(2, "add write claim"), None);
 }
