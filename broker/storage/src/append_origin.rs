@@ -24,7 +24,7 @@ pub enum AppendOrigin {
         transaction_version: i16,
         /// The coordinator's number of the transaction. A marker without one is never a duplicate.
         number: Option<i64>,
-        /// Whether a coordinator of Milena sends it. Such a marker waits while its producer's transaction is undecided.
+        /// Whether a coordinator of Milena sends it. Such a marker does not end a transaction that the leader holds.
         is_of_coordinator: bool,
     },
     /// Records from the leader: offsets are kept.

@@ -272,6 +272,35 @@ fn after_an_election_a_later_commit_does_not_decide_an_aborted_transaction() {
     check_committed(&cluster, &["later", "later"]);
 }
 
+/// The coordinator retried the marker of the producer's next transaction, and the next leader epoch accepted it.
+#[test]
+fn a_hold_after_a_power_cut_survives_a_restart() {
+    const MARKER_BYTES: usize = 78;
+    let keys = format!("{KEYS}\nreplica.high.watermark.checkpoint.interval.ms=3600000");
+    let mut cluster = Cluster(support::lone_node(&keys));
+    cluster.start(1);
+    cluster.create_partitions(TRANSACTIONS, 1, &[1]);
+    cluster.create_partitions(TOPIC, 1, &[1]);
+    let mut producer = Producer::start(&cluster, "old", Protocol::KeepsEpoch);
+    producer.transact(&cluster, "first", Commit);
+    producer.transact(&cluster, "second", Commit);
+    cluster.kill(1);
+
+    let segment = segment_at(&cluster, 1, 0);
+    let bytes = fs::read(&segment).unwrap();
+    fs::write(&segment, &bytes[..bytes.len() - MARKER_BYTES]).unwrap();
+    cluster.start(1);
+    cluster.until_printed(1, "the coordinator cannot prove its result");
+
+    producer.send_until(&cluster, "rejected", ResponseError::NotEnoughReplicas.code());
+    producer.end(&cluster, Abort);
+    cluster.restart(1);
+    follow_plan(&cluster, "commit", 2);
+
+    producer.transact(&cluster, "later", Commit);
+    check_committed(&cluster, &["first", "second", "later"]);
+}
+
 /// The coordinator cannot tell this transaction from the producer's previous one, but nothing is lost.
 #[test]
 fn an_open_transaction_of_an_older_client_goes_on_after_a_crash() {

@@ -128,7 +128,22 @@ impl Markers {
             let expected = Preconditions { leader_epoch, ..Preconditions::default() };
             partition.append_if(expected, prepared, Acks::All, now).await.map(|appended| appended.wait)
         };
-        wait.map_err(|error| to_response_error(&error))
+        match wait {
+            // The operator's marker will end all open records of this producer here. If the coordinator kept retrying,
+            // the next leader would take this marker for that of the held transaction.
+            Err(AppendFailure::Partition(PartitionError::Refused(AccessError::UndecidedTransaction)))
+                if self.awaits_operator(topic.id, index, producer) =>
+            {
+                Ok(None)
+            }
+            wait => wait.map_err(|error| to_response_error(&error)),
+        }
+    }
+
+    /// Whether the partition holds a transaction of this producer whose result the coordinator cannot prove.
+    fn awaits_operator(&self, topic_id: Uuid, index: i32, producer: ProducerIdAndEpoch) -> bool {
+        let Ok(partition) = self.replicas.get(topic_id, index) else { return false };
+        partition.undecided_transactions().iter().any(|it| it.producer_id == producer.producer_id && it.is_checked)
     }
 }
 
