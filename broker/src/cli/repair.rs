@@ -58,7 +58,7 @@ fn repair(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
         is_compacted: checkpointed(OffsetCheckpoint::Cleaner).is_some(),
     };
 
-    let repair = log.inspect()?;
+    let repair = log.inspect_synced(checkpointed(OffsetCheckpoint::RecoveryPoint).unwrap_or(0))?;
     if repair.losses().next().is_none() {
         say(&format!("{partition} has no corrupt batches."));
         return Ok(());

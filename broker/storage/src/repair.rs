@@ -9,7 +9,7 @@
 mod markers;
 mod runs;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -81,11 +81,19 @@ struct Inspected {
 }
 
 impl CorruptLog {
-    /// Reads the whole log and changes nothing.
+    /// As [`CorruptLog::inspect_synced`], for a log without a known recovery point.
+    ///
+    /// # Errors
+    /// See there.
+    pub fn inspect(self) -> Result<Repair, StorageError> {
+        self.inspect_synced(0)
+    }
+
+    /// Reads the whole log and changes nothing. No crash has removed a `.txnindex` entry below `recovery_point`.
     ///
     /// # Errors
     /// A disk operation fails; `Corrupt` in the middle of a compaction, when the segments are not all in place.
-    pub fn inspect(self) -> Result<Repair, StorageError> {
+    pub fn inspect_synced(self, recovery_point: Offset) -> Result<Repair, StorageError> {
         let listing = self.disk.read_dir(&self.dir).map_err(DiskError::new("list", &self.dir))?;
         if let Some(swap) = listing.iter().find(|entry| entry.name.ends_with(SWAP)) {
             let reason = "a compaction was interrupted; start the broker once to finish it".to_owned();
@@ -103,7 +111,8 @@ impl CorruptLog {
         let segments = bases.iter().enumerate().map(inspect).collect::<Result<Vec<_>, _>>()?;
 
         let is_corrupt = segments.iter().any(|segment| !segment.losses.is_empty());
-        let restored = if is_corrupt { self.restore_markers(&listing, &segments)? } else { Restored::default() };
+        let restored =
+            if is_corrupt { self.restore_markers(&listing, &segments, recovery_point)? } else { Restored::default() };
         let mut leader_epochs = LeaderEpochs::default();
         if listing.iter().any(|entry| entry.name == LEADER_EPOCH_CHECKPOINT) {
             let bytes = self.read(&self.dir.join(LEADER_EPOCH_CHECKPOINT))?;
@@ -162,12 +171,22 @@ impl CorruptLog {
         index
     }
 
-    fn restore_markers(&self, listing: &[DirEntry], segments: &[Inspected]) -> Result<Restored, StorageError> {
+    fn restore_markers(
+        &self,
+        listing: &[DirEntry],
+        segments: &[Inspected],
+        recovery_point: Offset,
+    ) -> Result<Restored, StorageError> {
         let losses = segments.iter().flat_map(|segment| &segment.losses);
         let mut markers = Markers::new(losses.filter(|loss| !loss.stays_hole).map(|loss| loss.offsets.clone()));
+        // A segment without aborts has no `.txnindex`. If `.timeindex` is missing too, the operator may have removed both.
+        let mut indexed: BTreeSet<Offset> = offsets_of(listing, TIME_INDEX).into_iter().collect();
         for base_offset in offsets_of(listing, TRANSACTION_INDEX) {
             let bytes = self.read(&self.path(base_offset, TRANSACTION_INDEX))?;
             transaction_index::entries(&bytes).for_each(|aborted| markers.note_aborted(&aborted));
+            if transaction_index::entries(&bytes).count() * transaction_index::ENTRY_BYTES != bytes.len() {
+                indexed.remove(&base_offset);
+            }
         }
         for offset in offsets_of(listing, SNAPSHOT) {
             if let Ok(producers) = snapshot::decode(&self.read(&self.path(offset, SNAPSHOT))?) {
@@ -179,10 +198,15 @@ impl CorruptLog {
         for segment in segments {
             let path = self.path(segment.base_offset, LOG);
             let file = self.disk.open(&path, Open::Read).map_err(DiskError::new("open", &path))?;
+            let indexed_end = if indexed.contains(&segment.base_offset) { recovery_point } else { 0 };
             for run in &segment.runs {
                 let mut scan = BatchScan::new(&*file, run.bytes.end).starting_at(run.bytes.start, PIECE_BYTES);
                 while let Some(scanned) = scan.next().map_err(|error| error.at(&path))? {
-                    markers.on_batch(&scanned.header, scanned.batch.as_ref().and_then(end_txn_of).is_some());
+                    let marker = scanned.batch.as_ref().and_then(end_txn_of);
+                    if marker.is_some_and(|it| !it.committed) && scanned.header.base_offset < indexed_end {
+                        markers.on_indexed_abort(&scanned.header);
+                    }
+                    markers.on_batch(&scanned.header, marker.is_some());
                 }
             }
         }

@@ -188,6 +188,32 @@ fn transactions_end_as_they_did_when_their_markers_are_lost() {
     }
 }
 
+/// The abort of a later transaction without records hid the committed record.
+#[test]
+fn an_abort_without_records_does_not_end_an_earlier_transaction() {
+    let inspect = |disk: &SimDisk, recovery_point| {
+        let dir = opener(disk).dir;
+        let log = CorruptLog { disk: Arc::new(disk.clone()), dir, known_end_offset: 3, is_compacted: false };
+        log.inspect_synced(recovery_point).unwrap()
+    };
+    // The batch at offset 1 is lost. An abort is missing from `.txnindex` above the recovery point, or with its file.
+    let cases: [(&str, &[&str], Offset, usize); 4] = [
+        ("d1 c1 a1", &[], 3, 1),
+        ("d1 d1 a1", &[], 3, 0),
+        ("d1 d1 a1", &["txnindex"], 2, 0),
+        ("d1 d1 a1", &["txnindex", "timeindex"], 3, 0),
+    ];
+    for (script, removed, recovery_point, visible) in cases {
+        let written = write(script);
+        let disk = written.without(&written.batches[1..2]);
+        for extension in removed {
+            disk.remove_file(&written.batches[0].0.with_extension(extension)).unwrap();
+        }
+        inspect(&disk, recovery_point).apply().unwrap();
+        assert_eq!(committed(&mut opener(&disk).open()).len(), visible, "{script} {removed:?}");
+    }
+}
+
 #[test]
 fn a_transaction_without_a_known_end_stays_open_and_is_reported() {
     let written = write("d1 d2 c1 c2");

@@ -65,6 +65,7 @@ impl Rebuild {
     }
 
     /// Makes a copy of the valid batches of a corrupt log, as [`crate::repair`] does. Also returns the offsets that it lacks.
+    /// `open` has the old log's recovery point, or 0.
     ///
     /// # Errors
     /// [`ScrubError`].
@@ -76,12 +77,15 @@ impl Rebuild {
         pace: &mut Pace<'_>,
     ) -> Result<(Self, Vec<std::ops::Range<Offset>>), ScrubError> {
         let unfit = |error: StorageError| ScrubError::Unfit(error.to_string());
+        // The copy lacks a `.txnindex` that cannot be read.
+        let is_readable = old.view().segments.iter().all(|segment| segment.transaction_index_bytes().is_ok());
+        let recovery_point = if is_readable { open.recovery_point } else { 0 };
         let (open, cleanup) = create_dir(OpenLog { log_start_offset: old.deleted_end(), ..open }, unique)?;
         old.copy_files(&open.dir, pace)?;
 
         let log =
             CorruptLog { disk: Arc::clone(&open.disk), dir: open.dir.clone(), known_end_offset, is_compacted: true };
-        let repair = log.inspect().map_err(unfit)?;
+        let repair = log.inspect_synced(recovery_point).map_err(unfit)?;
         repair.apply()?;
         let (log, _) = Log::open(open).map_err(unfit)?;
         Ok((Self { log, unique, cleanup }, repair.losses().map(|loss| loss.offsets.clone()).collect()))

@@ -91,6 +91,13 @@ impl Markers {
         }
     }
 
+    /// Call it before [`Markers::on_batch`] for an abort marker whose segment has a complete `.txnindex`. If that file
+    /// does not name the marker, the aborted transaction had no records here, so the producer's earlier one had ended.
+    pub(super) fn on_indexed_abort(&mut self, header: &BatchHeader) {
+        self.apply_facts_up_to(header.base_offset);
+        self.commit_before(header.producer_id, header.base_offset);
+    }
+
     pub(super) fn finish(mut self) -> Restored {
         self.apply_facts_up_to(Offset::MAX);
         let undecided = self.open.iter().copied().filter(|id| self.commit_offset(*id, Offset::MAX).is_some());

@@ -110,7 +110,10 @@ impl Scrubber {
         };
 
         let reader = Arc::clone(&target.reader);
-        let (open, unique) = self.to_rebuild(target)?;
+        let (mut open, unique) = self.to_rebuild(target)?;
+        // An open log has been recovered, so it lacks no `.txnindex` entry because of a crash.
+        let checkpointed = self.node.replicas.directories().recovery_point(target.log_dir, &target.name);
+        open.recovery_point = if target.partition.is_some() { end } else { checkpointed };
         let now = self.node.now();
         let salvage = self.step(move |pace| {
             let (mut copy, lost) = Rebuild::salvage(open, unique, &reader, end, pace)?;
