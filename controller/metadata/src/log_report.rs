@@ -109,28 +109,27 @@ impl LogTail {
 
     /// The first offset below `end` at which this log is known to lack the record of `other`, even a deleted one.
     pub(crate) fn first_missing(&self, other: &LogTail, end: Offset) -> Option<Offset> {
-        let mut shared_end = self.shared_end(other);
-
-        // An empty log keeps the epoch of its last record, or a later one in which it has led.
-        if let Some(&(epoch, start_offset)) = other.epochs.first()
-            && start_offset == other.end_offset
-            && self.epoch_before(start_offset).is_some_and(|(own, _)| own > epoch)
-        {
-            shared_end = shared_end.min(start_offset - 1);
-        }
+        let shared_end = self.shared_end(other);
         (shared_end < end).then_some(shared_end)
     }
 
-    /// The offset up to which both logs have the same history. Where the epochs of either log are unknown, the logs
-    /// count as equal.
-    pub(crate) fn shared_end(&self, other: &LogTail) -> Offset {
+    /// The offset up to which both logs have the same history. They count as equal where their epochs cannot tell.
+    pub fn shared_end(&self, other: &LogTail) -> Offset {
         let mut end = self.end_offset.min(other.end_offset);
-        while let Some(((own, own_start), (others, others_start))) = self.epoch_before(end).zip(other.epoch_before(end))
-            && own != others
-        {
-            end = own_start.max(others_start);
+        loop {
+            end = match (self.epoch_before(end), other.epoch_before(end)) {
+                (Some((own, own_start)), Some((others, others_start))) if own != others => own_start.max(others_start),
+                (Some((own, start)), None) if other.begins_before(own) => start,
+                (None, Some((others, start))) if self.begins_before(others) => start,
+                _ => return end,
+            };
         }
-        end
+    }
+
+    /// Whether its oldest known epoch is earlier than this one. Epochs only rise, so its deleted records had earlier
+    /// ones too.
+    fn begins_before(&self, leader_epoch: LeaderEpoch) -> bool {
+        self.epochs.last().is_some_and(|(oldest, _)| *oldest < leader_epoch)
     }
 
     /// The leader epoch of the record just below `offset`, and its start offset.
@@ -245,6 +244,14 @@ mod tests {
     fn a_later_epoch_below_the_end_of_an_empty_log_is_another_history() {
         let empty = tail(10, &[(2, 10)]);
         assert_eq!([1, 2, 3].map(|epoch| tail(12, &[(epoch, 0)]).contains(&empty)), [true, true, false]);
+    }
+
+    #[test]
+    fn a_later_epoch_below_the_start_of_a_log_is_another_history() {
+        let short = tail(60, &[(0, 0), (2, 50)]);
+        for (long, expected) in [(tail(100, &[(0, 80)]), 50), (tail(100, &[(2, 80)]), 60), (tail(100, &[]), 60)] {
+            assert_eq!([short.shared_end(&long), long.shared_end(&short)], [expected; 2], "{long:?}");
+        }
     }
 
     /// Nodes of different releases must agree on them.

@@ -186,6 +186,13 @@ mod tests {
         assert_eq!(best(&[given_up, behind(&[(0, 0), (1, 5)], 6, 5)]), Some(0));
     }
 
+    /// The old log won, and the followers deleted the current records as being below its start.
+    #[test]
+    fn a_log_that_starts_after_the_end_of_the_current_one_does_not_replace_it() {
+        assert_eq!(best(&[behind(&[(0, 80)], 100, 100), in_sync(&[(2, 0)], 10, 10)]), None);
+        assert_eq!(best(&[behind(&[(2, 80)], 100, 100), in_sync(&[(2, 0)], 10, 10)]), Some(0));
+    }
+
     #[test]
     fn committed_records_or_those_of_the_last_epoch_show_that_the_last_leader_has_an_older_copy() {
         let leader = |epoch| ReplicaTail { led_in: Some(epoch), ..in_sync(&[(0, 0)], 4, 2) };

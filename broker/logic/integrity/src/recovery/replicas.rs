@@ -174,7 +174,7 @@ impl ReplicaLog {
             return self.offsets.end;
         }
 
-        // One of the logs has no records below this offset, so there is nothing to compare.
+        // One of the logs has no records below this offset, so only its oldest epoch can show a difference there.
         let start = self.offsets.start.max(other.offsets.start);
         let mut end = self.offsets.end.min(other.offsets.end);
         while end > start {
@@ -184,7 +184,7 @@ impl ReplicaLog {
                 _ => end = start,
             }
         }
-        end
+        if end > start { end } else { end.min(self.tail().shared_end(&other.tail())) }
     }
 
     /// Whether this log has intact batches for these offsets of `other`.

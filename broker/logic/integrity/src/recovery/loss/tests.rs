@@ -83,3 +83,15 @@ fn a_plan_names_a_conflict_unless_an_unclean_election_has_given_up_the_other_log
     let plan = without_leader(Replica { given_up_in: Some(2), ..old }, current).plan();
     assert_eq!((plan.way, plan.loss.has_conflict, plan.loss.committed), (Way::Elect(2), false, vec![]));
 }
+
+/// An unclean election chose an empty log. The plan elected the old log, and named none of the records since then.
+#[test]
+fn a_log_that_starts_after_the_end_of_another_history_does_not_contain_it() {
+    for given_up_in in [Some(2), None] {
+        let old = Replica { given_up_in, ..behind(1, 80..100, &[(0, 80)], 100) };
+        let state = without_leader(old, in_sync(behind(2, 0..10, &[(2, 0)], 10)));
+        let loss = loss_with(&state, 1);
+        assert_eq!((list_offsets(&loss.committed).as_str(), loss.has_conflict), ("0 to 9", given_up_in.is_none()));
+        assert!(given_up_in.is_none() || state.plan().way == Way::Elect(2), "{:?}", state.plan());
+    }
+}
