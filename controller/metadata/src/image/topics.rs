@@ -119,12 +119,15 @@ impl PartitionRegistration {
 
     /// The leader epoch of an unclean election or a declared loss that may have given up committed records of this
     /// replica. A newcomer may have its log from an earlier assignment.
+    ///
+    /// An earlier release lists a replica as passed over, but records no epoch. The present epoch then stands for it.
     pub fn given_up_in(&self, replica: i32) -> Option<i32> {
         let integrity = &self.integrity;
-        if integrity.passed_over.contains(&replica) || self.is_newcomer(replica) {
-            integrity.lossy_election_epoch.max(integrity.loss_epoch)
+        let recorded = integrity.lossy_election_epoch.max(integrity.loss_epoch);
+        if integrity.passed_over.contains(&replica) {
+            Some(recorded.unwrap_or(self.leader_epoch))
         } else {
-            None
+            recorded.filter(|_| self.is_newcomer(replica))
         }
     }
 

@@ -2,8 +2,8 @@
 
 use milena_metadata::log_report::Trust::{Intact, Synced};
 use milena_metadata::log_report::{LogTail, Loss};
-use milena_metadata::record::{NO_LEADER, decode_all, encode_all};
-use milena_metadata::{MetadataImage, Operation};
+use milena_metadata::record::{NO_LEADER, PartitionChangeRecord, decode_all, encode_all};
+use milena_metadata::{MetadataImage, Operation, Record};
 
 use crate::best_log::Outage;
 use crate::reassignments::in_sync;
@@ -85,4 +85,22 @@ fn only_an_unclean_election_chooses_between_logs_that_each_have_other_committed_
 
     assert_eq!(outage.request_unclean_election(), 1);
     assert_eq!(outage.partition().given_up_in(3), Some(outage.partition().leader_epoch));
+}
+
+/// The partition needed an operator again, although one had already given up the records of broker 3.
+#[test]
+fn an_unclean_election_of_an_earlier_release_has_given_up_the_log_that_it_passed_over() {
+    let mut outage = Outage::with_replicas(&[1, 2, 3], &[]);
+    outage.fence(3);
+    let mut integrity = outage.partition().integrity;
+    integrity.passed_over.push(3);
+    let unchanged = PartitionChangeRecord::new(outage.0.topic("t").id, 0);
+    let election = PartitionChangeRecord { leader: 1, integrity: Some(integrity), ..unchanged };
+    outage.0.apply(&[Record::PartitionChange(election)]);
+    outage.0.run(Operation::FenceBrokers((1..=2).map(|id| (id, outage.epoch(id))).collect()));
+
+    let current = LogTail::new(12, [(1, 10), (0, 0)].into_iter()).with_high_watermark(12);
+    let old = log(3, 20, Synced).1.with_high_watermark(20);
+    let reports = [(1, current.clone(), Synced, None), (2, current, Synced, None), (3, old, Synced, None)];
+    assert_eq!(elect(&mut outage, &reports, 1), 1);
 }
