@@ -100,7 +100,7 @@ pub fn list_offsets(ranges: &[Range<Offset>]) -> String {
 /// Orders losses, the smallest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Cost {
-    /// How many offsets are lost that are known to be committed.
+    /// How many offsets of the history are lost that are known to be committed.
     pub(super) committed: Offset,
     /// The first offset of the history that is lost; `Offset::MAX` if none is.
     pub(super) first_lost: Reverse<Offset>,
@@ -162,18 +162,19 @@ impl<'a> History<'a> {
         let of_history = merged(of_history);
         all.extend_from_slice(&of_history);
 
-        let mut committed: Vec<_> = of_history.iter().map(|it| it.start..it.end.min(self.committed_end)).collect();
-        if self.has_conflict {
-            committed.extend(self.current.iter().map(|log| kept_end(log)..log.high_watermark.min(log.offsets.end)));
-        }
-        let committed = merged(committed);
+        let mut committed = merged(of_history.iter().map(|it| it.start..it.end.min(self.committed_end)).collect());
         let undeleted = self.undeleted(kept);
 
+        // The records of a conflicting log are named, but cost nothing: the partition has continued without them.
         let cost = Cost {
             committed: count(&committed),
             first_lost: Reverse(of_history.first().map_or(Offset::MAX, |it| it.start)),
             undeleted: count(&undeleted),
         };
+        if self.has_conflict {
+            committed.extend(self.current.iter().map(|log| kept_end(log)..log.high_watermark.min(log.offsets.end)));
+            committed = merged(committed);
+        }
         let unconfirmed = merged(all).into_iter().flat_map(|it| without(it, &committed)).collect();
         let is_unknown = self.may_lack_records();
         (Loss { committed, unconfirmed, is_unknown, undeleted, has_conflict: self.has_conflict }, cost)

@@ -92,6 +92,17 @@ fn a_log_that_starts_after_the_end_of_another_history_does_not_contain_it() {
         let state = without_leader(old, in_sync(behind(2, 0..10, &[(2, 0)], 10)));
         let loss = loss_with(&state, 1);
         assert_eq!((list_offsets(&loss.committed).as_str(), loss.has_conflict), ("0 to 9", given_up_in.is_none()));
-        assert!(given_up_in.is_none() || state.plan().way == Way::Elect(2), "{:?}", state.plan());
+        assert_eq!(state.plan().way, Way::Elect(2));
+    }
+}
+
+/// The plan returned to the old log, because it had more committed offsets than the partition had stored since.
+#[test]
+fn a_conflict_ends_with_the_log_that_the_partition_has_continued_with() {
+    for high_watermark in [5, 9] {
+        let current = in_sync(behind(2, 0..9, &[(2, 5), (0, 0)], high_watermark));
+        let plan = without_leader(behind(1, 0..20, &[(0, 0)], 20), current).plan();
+        assert_eq!((plan.way, plan.loss.has_conflict), (Way::Elect(2), true));
+        assert_eq!(list_offsets(&plan.loss.committed), "5 to 19");
     }
 }

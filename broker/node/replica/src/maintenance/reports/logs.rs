@@ -105,11 +105,17 @@ fn warn_of_waiting(node: &ReplicaNode, reports: &[LogReport]) {
     }
 
     let Some(example) = example else { return };
+    let advice = if offline.is_empty() {
+        "All their brokers run. See".to_owned()
+    } else {
+        format!(
+            "Their replicas on brokers {offline:?} are offline, and may hold the only copies of some acknowledged \
+             records. Start these brokers with all their disks. If you cannot, see"
+        )
+    };
     tracing::warn!(
         target: "state.change.logger",
-        "{count} partition(s) on this broker, such as {example}, are waiting for a leader. Their replicas on brokers \
-         {offline:?} are offline, and may hold the only copies of some acknowledged records. Start these brokers with \
-         all their disks. If you cannot, see the way out that loses least with: milena recover-partitions \
-         --bootstrap-server HOST:PORT"
+        "{count} partition(s) on this broker, such as {example}, are waiting for a leader. {advice} the way out that \
+         loses least with: milena recover-partitions --bootstrap-server HOST:PORT"
     );
 }
