@@ -153,7 +153,10 @@ impl PartitionState {
     fn least_loss(&self) -> Plan {
         let Some(history) = History::of(self) else { return self.without_any_log() };
         let Some(Candidate { way, loss, .. }) = self.best(&history) else {
-            return self.without_loss(Way::Wait);
+            return match self.follower_without_source() {
+                Some(id) => Plan { start_first: self.absent(), ..self.without_loss(Way::RepairOffline(id)) },
+                None => self.without_loss(Way::Wait),
+            };
         };
 
         // The first attempt of a repair may still succeed. For example, a wrong index needs no other replica.
@@ -166,6 +169,21 @@ impl PartitionState {
 
         let start_first = if loss.is_nothing() { Vec::new() } else { self.absent() };
         Plan { way, loss, start_first, leader_epoch: self.leader_epoch }
+    }
+
+    /// A follower whose repair has failed, and that is corrupt where the leader has a hole. A repair copies no hole, so
+    /// this follower would stay offline. A compacted log is rebuilt instead.
+    fn follower_without_source(&self) -> Option<i32> {
+        let of_leader = self.log_of(self.leader?).filter(|log| !log.is_compacted)?;
+        let is_in_hole = |corrupt: &Range<Offset>| {
+            let start = corrupt.start.max(of_leader.offsets.start);
+            of_leader.holes.iter().any(|hole| start.max(hole.start) < corrupt.end.min(hole.end))
+        };
+        let is_blocked = |log: &ReplicaLog| log.obstacle.is_some() && !log.is_compacted && !log.is_in_tier;
+        let (replica, _) = self.logs().find(|(replica, log)| {
+            Some(replica.id) != self.leader && is_blocked(log) && log.corrupt.iter().any(is_in_hole)
+        })?;
+        Some(replica.id)
     }
 
     /// Returns another option that is not known to lose a committed record, and loses less than if broker `id` gave up

@@ -80,6 +80,8 @@ pub struct ReplicaLog {
     pub corrupt: Vec<Range<Offset>>,
     /// The offsets of its lost oldest segments.
     pub lost_head: Range<Offset>,
+    /// Ranges that cover the offsets which `milena repair` has removed. For a leader, also those that are recorded as lost.
+    pub holes: Vec<Range<Offset>>,
     /// Why it may lack records that the replica has acknowledged.
     pub stale: Option<Stale>,
     /// Whether the replica has synced before each acknowledgement.

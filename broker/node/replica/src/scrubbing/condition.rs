@@ -101,6 +101,7 @@ impl Scrubber {
             is_in_tier: self.may_restore_from_tier(partition_id, &reader, &corrupt),
             corrupt,
             lost_head: integrity.lost_head,
+            holes: integrity.removed.offsets,
             stale: integrity.stale,
             difference: integrity.difference,
             obstacle,

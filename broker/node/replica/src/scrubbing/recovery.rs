@@ -130,6 +130,11 @@ impl Scrubber {
             {
                 log.stale.get_or_insert(Stale::Unconfirmed);
             }
+            if let Condition::Read(log) = &mut condition
+                && id == partition.leader
+            {
+                log.holes.push(partition.integrity.lost.clone());
+            }
 
             Replica {
                 id,

@@ -106,3 +106,20 @@ fn a_conflict_ends_with_the_log_that_the_partition_has_continued_with() {
         assert_eq!(list_offsets(&plan.loss.committed), "5 to 19");
     }
 }
+
+/// All replicas were corrupt at one offset. After the leader's `milena repair`, the plan waited for ever.
+#[test]
+fn a_follower_that_is_corrupt_at_a_hole_of_its_leader_needs_the_operator() {
+    let hole = vec![5..6, 0..0];
+    for (corrupt_at, expected) in [(5, Way::RepairOffline(2)), (4, Way::Wait)] {
+        let [mut leader, mut follower] = [1, 2].map(|id| behind(id, 0..7, &[(0, 0)], 7));
+        if let (Condition::Read(of_leader), Condition::Read(log)) = (&mut leader.condition, &mut follower.condition) {
+            of_leader.holes.clone_from(&hole);
+            log.is_online = false;
+            log.corrupt.push(corrupt_at..corrupt_at + 1);
+            log.obstacle = Some("no other replica has a valid copy".to_owned());
+        }
+        let state = PartitionState { leader: Some(1), last_leader: None, ..without_leader(leader, follower) };
+        assert_eq!(state.plan().way, expected);
+    }
+}
