@@ -223,11 +223,17 @@ impl Scrubber {
 
     /// The state after a plan has run. Waits briefly until the leader knows which transactions need an operator.
     async fn state_after(self: &Arc<Self>, recovery: &Recovery) -> Result<PartitionState, String> {
-        let deadline = Instant::now() + TRANSACTIONS_TIMEOUT;
+        // While the coordinators are offline, a full wait for each partition would delay the elections of the others.
+        let is_hurried = self.waited_in_vain.lock().is_some_and(|at| at.elapsed() < TRANSACTIONS_TIMEOUT);
+        let deadline = Instant::now() + if is_hurried { POLL_INTERVAL } else { TRANSACTIONS_TIMEOUT };
         loop {
             let state = self.state_for(recovery).await?;
             let is_known = state.undecided().is_some_and(|open| open.iter().all(|it| it.is_checked));
-            if is_known || state.leader.is_none() || Instant::now() >= deadline {
+            if is_known || state.leader.is_none() {
+                return Ok(state);
+            }
+            if Instant::now() >= deadline {
+                *self.waited_in_vain.lock() = Some(Instant::now());
                 return Ok(state);
             }
             sleep(POLL_INTERVAL).await;

@@ -10,7 +10,7 @@ use milena_metrics::verification::{LogProblem, ScrubbedPartition, Scrubbing, Ver
 use milena_protocol::TopicIdPartition;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::api::{self, Operation, Record, Reply, Request};
 use super::jobs::Jobs;
@@ -35,6 +35,8 @@ pub struct Scrubber {
     /// The verifications that clients have requested.
     pub(super) verifications: Jobs<Verification>,
     pub(super) recoveries: Jobs<super::recovery_api::Response>,
+    /// When a recovery last gave up waiting for a leader's open transactions.
+    pub(super) waited_in_vain: Mutex<Option<Instant>>,
     pub(super) records: Mutex<BTreeMap<TopicIdPartition, Record>>,
     /// The hash of the note as it was last read or written.
     pub(super) noted: Mutex<u64>,
@@ -56,6 +58,7 @@ impl Scrubber {
             jobs: Jobs::new(),
             verifications: Jobs::new(),
             recoveries: Jobs::new(),
+            waited_in_vain: Mutex::default(),
             records: Mutex::default(),
             noted: Mutex::default(),
             storing: Arc::default(),
