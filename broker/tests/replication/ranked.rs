@@ -93,6 +93,32 @@ fn a_log_whose_records_are_all_deleted_beats_a_replica_that_was_out_of_sync() {
     assert_eq!(cluster.served(3, TOPIC), Some(Err(ResponseError::OffsetOutOfRange.code())));
 }
 
+/// After a crash, the old checkpoint showed uncommitted records as committed, and the partition needed an operator.
+#[test]
+fn a_shortened_log_lowers_its_stored_high_watermark_at_once() {
+    let mut cluster = five_brokers("replica.high.watermark.checkpoint.interval.ms=3600000");
+    let kept_end = cluster.produce("on all replicas") + 1;
+    cluster.stop(3);
+    cluster.produce("given up");
+    cluster.stop(FIFTH);
+    cluster.stop(FOURTH);
+    cluster.start(3);
+    recover_with_broker_3(&cluster);
+
+    let checkpoint = cluster.log_dir(FOURTH).join("replication-offset-checkpoint");
+    let lists = |offset: i64| fs::read_to_string(&checkpoint).unwrap().contains(&format!("t 0 {offset}\n"));
+    assert!(!lists(kept_end));
+    cluster.start(FOURTH);
+    cluster.until_in_sync(&[3, FOURTH]);
+    assert!(lists(kept_end), "the old high watermark is stored after a truncation");
+
+    // A power cut keeps the checkpoint, but may take the end of the log.
+    cluster.kill(FOURTH);
+    fs::write(&checkpoint, "0\n1\nt 0 1000\n").unwrap();
+    cluster.start(FOURTH);
+    assert!(lists(kept_end), "the old high watermark is stored after a startup");
+}
+
 /// All nodes are down. Brokers 4 and 3 were in sync, and have the returned records. Broker 5 lacks most of them, and
 /// ends with an uncommitted record of a later leader epoch.
 fn outage_beside_a_later_epoch(keys: &str) -> (Cluster, BTreeMap<i64, String>) {

@@ -203,10 +203,7 @@ impl Due {
             let recovery_point = Partition::recovery_point_to_checkpoint;
             directories.write_checkpoint(log_dir, OffsetCheckpoint::RecoveryPoint, partitions, recovery_point);
         }
-        let high_watermark = |partition: &Partition| Some(partition.high_watermark());
-        if self.high_watermarks
-            && !directories.write_checkpoint(log_dir, OffsetCheckpoint::HighWatermark, partitions, high_watermark)
-        {
+        if self.high_watermarks && !directories.write_high_watermarks(log_dir, partitions) {
             directories.get(log_dir).mark_high_watermarks_dirty();
         }
         if self.log_starts {

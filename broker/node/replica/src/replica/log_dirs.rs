@@ -47,6 +47,8 @@ pub struct Directory {
     checkpointed: Mutex<BTreeMap<OffsetCheckpoint, BTreeMap<TopicPartition, Offset>>>,
     /// A high watermark may have moved since the last checkpoint.
     high_watermarks_dirty: AtomicBool,
+    /// A log was opened that ends below its checkpointed high watermark.
+    has_shortened_log: AtomicBool,
     /// A log was opened that the cleaner's checkpoint must list.
     has_unlisted_holes: AtomicBool,
     /// The number and total size of the quarantined directories and files, as last counted.
@@ -171,6 +173,7 @@ impl Directories {
                     partitions: AtomicUsize::new(0),
                     checkpointed: Mutex::default(),
                     high_watermarks_dirty: AtomicBool::new(true),
+                    has_shortened_log: AtomicBool::new(false),
                     has_unlisted_holes: AtomicBool::new(false),
                     quarantined_size: Mutex::default(),
                     kept: Mutex::default(),
@@ -430,7 +433,9 @@ impl Directories {
             self.all[log_dir].unopened.lock().insert(name.clone());
             self.on_open_failure(log_dir, error);
         })?;
-        Ok(OpenedLog { high_watermark: checkpointed.flatten().unwrap_or(0), ..opened })
+        let high_watermark = checkpointed.flatten().unwrap_or(0);
+        self.all[log_dir].has_shortened_log.fetch_or(opened.log.log_end_offset() < high_watermark, Ordering::Relaxed);
+        Ok(OpenedLog { high_watermark, ..opened })
     }
 
     /// Lets new checkpoints drop the old entries of a log that could not be opened. Returns whether there was such a log.

@@ -49,6 +49,7 @@ impl Replicas {
             self.removed[log_dir].purge(|| self.directories.write_checkpoints(log_dir, &self.all()));
         }
         self.directories.list_copied_logs(&self.all());
+        self.directories.lower_high_watermarks(&self.all());
         self.resume_moves(found.moving);
     }
 

@@ -15,11 +15,22 @@ impl Directories {
     /// whether all are on disk.
     pub fn write_checkpoints(&self, log_dir: usize, partitions: &[Arc<Partition>]) -> bool {
         let bounds = self.write_bounds(log_dir, partitions);
-        let high_watermarks =
-            self.write_checkpoint(log_dir, OffsetCheckpoint::HighWatermark, partitions, |partition| {
-                Some(partition.high_watermark())
-            });
+        let high_watermarks = self.write_high_watermarks(log_dir, partitions);
         bounds && high_watermarks
+    }
+
+    /// Returns whether the checkpoint is on disk. Call it before a shortened log gets new records. After a crash, the
+    /// old high watermark would show them as committed.
+    pub fn write_high_watermarks(&self, log_dir: usize, partitions: &[Arc<Partition>]) -> bool {
+        let high_watermark = |partition: &Partition| Some(partition.high_watermark());
+        self.write_checkpoint(log_dir, OffsetCheckpoint::HighWatermark, partitions, high_watermark)
+    }
+
+    /// Lowers the checkpointed high watermarks of the logs that were found to be shorter when they were opened.
+    pub fn lower_high_watermarks(&self, partitions: &[Arc<Partition>]) {
+        for log_dir in (0..self.len()).filter(|it| self.all[*it].has_shortened_log.swap(false, Ordering::Relaxed)) {
+            self.write_high_watermarks(log_dir, partitions);
+        }
     }
 
     /// Adds the compacted logs that an operator has copied here to the cleaner's checkpoint. Under another

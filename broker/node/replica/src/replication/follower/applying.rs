@@ -7,6 +7,7 @@ use milena_partition_core::{FetchOutcome, FetchPosition};
 use milena_protocol::TopicIdPartition;
 
 use super::messages::{PartitionResponse, PartitionResult};
+use crate::env::{self, FewTasks};
 use crate::node::ReplicaNode;
 use crate::replica::log_dirs::hang_detection::ApplyKind;
 use crate::replica::partition::{
@@ -98,7 +99,15 @@ impl ResponseToApply {
     }
 
     pub(super) async fn apply(self) -> AppliedResponse {
+        let high_watermark = self.partition.high_watermark();
         let next_fetch = self.pass_to_partition().await;
+        if self.partition.high_watermark() < high_watermark {
+            // Committed records were truncated. If this write fails, the periodic checkpoint repeats it.
+            let (replicas, log_dir) = (&self.node.replicas, self.partition.log_dir());
+            env::blocking(FewTasks::OfReplication, || {
+                replicas.directories().write_high_watermarks(log_dir, &replicas.all())
+            });
+        }
         if next_fetch == NextFetch::AfterBackoff {
             // A retry must pass the throttle again.
             self.partition.set_fetch_admitted(false);
