@@ -38,7 +38,7 @@ pub use features::{
     SUPPORTED_FEATURES, TRANSACTION_VERSION, registered_features,
 };
 pub use mirrors::MirrorsImage;
-pub use own_configs::own_config;
+pub use own_configs::{ACCEPT_LOSS, own_config};
 pub use retention::RETENTION_PAUSED;
 pub(crate) use retention::pause_retention;
 pub use tiers::{REMOTE_STORAGE_ENABLE, REMOVAL_PAUSED, TiersImage};

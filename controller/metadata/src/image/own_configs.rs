@@ -1,16 +1,20 @@
-//! The defaults of all brokers that Milena sets itself. They are configs so that every release reads their records.
+//! The defaults of all brokers that Milena sets itself, or asks the operator to set. They are configs so that every release reads their records.
 
 use super::tiers::STORE_ID;
 use super::{ConfigResource, ConfigResourceType, MIN_INSYNC_REPLICAS, MetadataImage, REMOVAL_PAUSED, RETENTION_PAUSED};
 use crate::config_def::{ConfigDef, ConfigType};
 
-const OWN_CONFIGS: [ConfigDef; 3] = [
+/// Names the one upload that the operator gives up, so it allows no later loss.
+pub const ACCEPT_LOSS: &str = "remote.log.accept.loss";
+
+const OWN_CONFIGS: [ConfigDef; 4] = [
     ConfigDef::new(RETENTION_PAUSED, ConfigType::Boolean, None),
     ConfigDef::new(REMOVAL_PAUSED, ConfigType::Boolean, None),
     ConfigDef::new(STORE_ID, ConfigType::String, None),
+    ConfigDef::new(ACCEPT_LOSS, ConfigType::String, None),
 ];
 
-/// The definition of a broker key that Kafka lacks, and that Milena sets itself.
+/// The definition of a broker key that Kafka lacks, and that Milena stores as a default.
 pub fn own_config(name: &str) -> Option<ConfigDef> {
     OWN_CONFIGS.into_iter().find(|definition| definition.name == name)
 }

@@ -1,10 +1,7 @@
 //! How the operator lets a replica continue without an object that cannot be read.
 
-use milena_metadata::image::MetadataImage;
+use milena_metadata::image::{ACCEPT_LOSS, MetadataImage};
 use milena_tier::ObjectId;
-
-/// A default of all brokers. Its value names one upload, so it allows no later loss.
-const ACCEPT_LOSS: &str = "remote.log.accept.loss";
 
 /// The nonce of the upload that the operator has given up.
 pub(crate) fn accepted_loss(image: &MetadataImage) -> Option<u64> {
