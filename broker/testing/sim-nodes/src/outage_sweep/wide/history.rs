@@ -24,7 +24,7 @@ use crate::{files, process, volume};
 /// Twice `segment.ms`. The timestamps of the records roll the segments.
 const ROLL_MS: i64 = 600_000;
 /// The key of the laggard's record in the later epoch.
-const UNCOMMITTED: &str = "uncommitted";
+pub(super) const UNCOMMITTED: &str = "uncommitted";
 
 impl Sweep {
     /// Brings all cases into their state just before the outage. Returns the transactional producers.

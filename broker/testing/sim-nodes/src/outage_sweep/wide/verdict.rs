@@ -58,9 +58,11 @@ pub(super) fn judge(cluster: &Cluster, case: &Case, story: &Story, readings: [&R
     }
 
     // A replica that has applied DeleteRecords does not get these records back from a leader that has missed it.
+    // Nor does it get that leader's uncommitted record at one of the deleted offsets.
     let logs = readings.map(|reading| {
         let mut log = reading.records.clone();
         log.retain(|(offset, record)| !is_deleted(case, *offset, &record.key));
+        log.retain(|(_, record)| case.shape != Shape::Emptied || record.key != super::history::UNCOMMITTED);
         log
     });
     let log = &logs[0];
