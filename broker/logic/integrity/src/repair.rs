@@ -168,6 +168,22 @@ impl Situation<'_> {
         }
     }
 
+    /// The next step after an attempt has found no copy of the corrupt batches.
+    ///
+    /// They may belong to records that an election has given up. An offline log cannot be truncated as a follower's is,
+    /// so it is rebuilt from a complete leader that does not continue it.
+    ///
+    /// # Errors
+    /// The reason why the repair must wait.
+    pub fn next_repair_without_copy(&self) -> Result<Repair, Obstacle> {
+        match self.leader_log().zip(self.offline_end) {
+            Some(((leader, log), (end, epoch))) if log.may_give_log && !may_contain(log, end, epoch) => {
+                Ok(Repair::Rebuild(leader.id))
+            }
+            _ => self.next_repair(),
+        }
+    }
+
     /// The brokers from which a log that was never compacted may copy batches. The leader is busy, so it comes after
     /// the other in-sync replicas.
     pub fn sources_of_range(&self) -> Vec<i32> {
@@ -401,6 +417,33 @@ mod tests {
             }
         });
         assert_eq!(seen, [true; 4]);
+    }
+
+    /// A corrupt replica returned after an unclean election. No other replica had its corrupt batch any more, so it stayed offline.
+    #[test]
+    fn a_corrupt_log_without_a_copy_is_rebuilt_only_from_a_complete_leader_that_lacks_its_end() {
+        let integrity = &Integrity { corrupt: [(0, "a wrong checksum".to_owned())].into(), ..Integrity::default() };
+        let next = |leader: &Peer, end: Offset| {
+            let situation = Situation {
+                id: 1,
+                integrity,
+                is_compacted: false,
+                vanished: &[],
+                offline_end: Some((end, None)),
+                leader: Some(leader.id),
+                peers: std::slice::from_ref(leader),
+                tiered: 0..0,
+            };
+            situation.next_repair_without_copy()
+        };
+        let copy = Ok(Repair::CopyRange { sources: vec![Source::Broker(2)], head_from: None });
+
+        let mut leader = sound(2, false);
+        let end = leader.log.as_ref().unwrap().offsets.end;
+        assert_eq!(next(&leader, end + 1), Ok(Repair::Rebuild(2)));
+        assert_eq!(next(&leader, end), copy);
+        leader.log.as_mut().unwrap().may_give_log = false;
+        assert_eq!(next(&leader, end + 1), copy);
     }
 
     #[test]

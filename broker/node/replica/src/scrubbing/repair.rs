@@ -280,7 +280,9 @@ impl Scrubber {
 
         let mut lane = None;
         while self.host().integrity.of(target.partition_id, Integrity::needs_repair) {
-            let (facts, repair) = self.decide(target, |situation| situation.next_repair()).await?;
+            let lacks_copy = self.has_found_no_copy(target.partition_id);
+            let next = |it: Situation<'_>| if lacks_copy { it.next_repair_without_copy() } else { it.next_repair() };
+            let (facts, repair) = self.decide(target, next).await?;
             facts.situation(self.node.id).check(&repair).map_err(RepairError::cheap)?;
             match repair {
                 Repair::Forget(end) => Self::forget_below(target, end).await?,
@@ -381,7 +383,7 @@ impl Scrubber {
         let is_compacted = target.reader.is_compacted();
         let offline_end = match &target.partition {
             Some(_) => findings.is_offline.then(|| target.reader.log_end_offset()),
-            None if registration.has_leader() => None,
+            None if registration.has_leader() && !self.has_found_no_copy(target.partition_id) => None,
             None => Some(self.end_of_refused(target).await?),
         };
         let offline_end = offline_end.map(|end| (end, target.reader.epoch_for_offset(end - 1)));

@@ -28,9 +28,14 @@ impl Scrubber {
         let tier = self.tier_of(partition_id);
         let integrity = self.host().integrity.get(partition_id).integrity;
         let is_tiered = |offsets: &Range<Offset>| offsets.start.max(tier.start) < offsets.end.min(tier.end());
-        let is_tried = self.repairs.unrestorable.lock().get(&partition_id) == Some(&corrupt_segments(&integrity));
         let may_copy = self.is_enabled() && !reader.is_compacted() && integrity.may_replicate();
-        may_copy && !is_tried && corrupt.iter().any(is_tiered)
+        may_copy && !self.has_found_no_copy(partition_id) && corrupt.iter().any(is_tiered)
+    }
+
+    /// Whether no source could repair the replica's corrupt segments in the last attempt.
+    pub(super) fn has_found_no_copy(&self, partition_id: TopicIdPartition) -> bool {
+        let corrupt = self.host().integrity.of(partition_id, corrupt_segments);
+        self.repairs.unrestorable.lock().get(&partition_id) == Some(&corrupt)
     }
 
     /// Records the outcome of an attempt to repair the corrupt segments of `integrity`.

@@ -1,4 +1,4 @@
-//! Rebuilds a compacted log: the replica copies the whole log of one source into a new directory, and then swaps the
+//! Rebuilds a compacted or diverged log: the replica copies the whole log of one source into a new directory, and then swaps the
 //! directories.
 //!
 //! The source verifies each batch, and pauses its cleaner. The copy fails if the source's log is truncated or repaired,
