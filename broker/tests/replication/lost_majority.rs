@@ -64,8 +64,7 @@ fn last_line(cluster: &Cluster, id: i32) -> String {
 
 /// Runs a command line that begins with `milena`.
 fn run_line(line: &str) -> Ran {
-    let bug = std::env::vars_os().filter(|(name, _)| name == "MILENA_PLANTED_BUG");
-    milena_test_nodes::run(support::milena().args(line.strip_prefix("milena ").unwrap().split_whitespace()).envs(bug))
+    milena_test_nodes::run(support::milena().args(line.strip_prefix("milena ").unwrap().split_whitespace()))
 }
 
 /// Runs a command line on a node. `FILE` stands for the node's properties file.

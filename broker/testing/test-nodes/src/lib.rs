@@ -214,8 +214,7 @@ impl Nodes {
             let initial = list(&self.controllers, |id, port| format!("{id}@127.0.0.1:{port}:directory{id:012}A"));
             self.format(id, CLUSTER_ID, &["--initial-controllers", &initial]);
         }
-        let bug = env::vars_os().filter(|(name, _)| name == "MILENA_PLANTED_BUG");
-        let process = Process::spawn(&format!("node {id}"), self.milena().arg(self.properties_file(id)).envs(bug));
+        let process = Process::spawn(&format!("node {id}"), self.milena().arg(self.properties_file(id)));
         self.node(id).process = Some(process);
     }
 
@@ -414,10 +413,11 @@ pub fn tools() -> PathBuf {
     env::var_os("MILENA_TOOLS").map_or_else(usual, PathBuf::from)
 }
 
-/// Returns a command with empty input and an empty environment.
+/// Returns a command with empty input and an empty environment, apart from the choice of a planted bug.
 pub fn command_of(binary: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(binary);
     command.env_clear().stdin(Stdio::null());
+    command.envs(env::vars_os().filter(|(name, _)| name == "MILENA_PLANTED_BUG"));
     command
 }
 
