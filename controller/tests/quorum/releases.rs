@@ -74,8 +74,10 @@ async fn a_greeting_has_the_flags_that_earlier_releases_check() {
     let _controller = nodes.start(1).await;
     let mut socket = TcpStream::connect(("127.0.0.1", nodes.voters[0].port)).unwrap();
     let welcome = exchange(&mut socket, &hello(4, Some(10)));
+    // Those releases do not read the id of the last entry, which ends the message: a flag, a term and an index.
+    let known = &welcome[..welcome.len() - (1 + 8 + 8)];
     // Three flags, no authorizer, and the time.
-    assert!(welcome.ends_with(&[&[1, 1, 1, 0, 1][..], &1_000_000_i64.to_be_bytes()].concat()), "{welcome:?}");
+    assert!(known.ends_with(&[&[1, 1, 1, 0, 1][..], &1_000_000_i64.to_be_bytes()].concat()), "{welcome:?}");
 }
 
 /// The follower acknowledged the entry, ended when it was committed, and never started again.
