@@ -12,7 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use milena_protocol::LeaderEpoch;
 
 const PLAN_TAG: i32 = 0x4D45;
-/// In a request, it asks for the starting brokers. In the response, it lists them.
+/// A request with this tag asks which brokers are starting. The response lists them under the same tag.
 const STARTING_TAG: i32 = 0x4D46;
 /// The first version of ElectLeaders with tagged fields.
 const VERSION: i16 = 2;

@@ -77,7 +77,7 @@ impl Rebuild {
         pace: &mut Pace<'_>,
     ) -> Result<(Self, Vec<std::ops::Range<Offset>>), ScrubError> {
         let unfit = |error: StorageError| ScrubError::Unfit(error.to_string());
-        // The copy lacks a `.txnindex` that cannot be read.
+        // If a `.txnindex` cannot be read, the copy does not get it.
         let is_readable = old.view().segments.iter().all(|segment| segment.transaction_index_bytes().is_ok());
         let recovery_point = if is_readable { open.recovery_point } else { 0 };
         let (open, cleanup) = create_dir(OpenLog { log_start_offset: old.deleted_end(), ..open }, unique)?;
