@@ -14,6 +14,7 @@ mod members;
 mod record;
 mod request;
 mod response;
+mod restore;
 mod subject;
 #[cfg(test)]
 mod tests;
@@ -26,4 +27,5 @@ pub use image::{Image, Losses, Notes};
 pub use level::Level;
 pub use request::Request;
 pub use response::Response;
+pub use restore::{Comparison, Contents};
 pub use validation::Unregistered;

@@ -164,6 +164,10 @@ impl Image {
         self.reserved.get(&(context.to_owned(), id)).copied()
     }
 
+    pub(crate) fn has_reservations(&self) -> bool {
+        !self.reserved.is_empty()
+    }
+
     pub(crate) fn has_reservation(&self, context: &str, fingerprint: Digest) -> bool {
         let id = |id| (context.to_owned(), id);
         self.reserved.range(id(0)..=id(i32::MAX)).any(|(_, known)| known.fingerprint == fingerprint)

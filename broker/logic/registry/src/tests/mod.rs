@@ -6,6 +6,7 @@ mod clients;
 mod guids;
 mod ids;
 mod memory;
+mod restore;
 mod rights;
 mod validation;
 
