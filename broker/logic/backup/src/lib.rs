@@ -5,6 +5,7 @@
 //!
 //! Absent: requests to brokers and to the store. They are in `milena-backup-tool`.
 
+pub mod applications;
 pub mod catalog;
 pub mod chunk;
 pub mod index;
