@@ -30,6 +30,7 @@ pub mod principal;
 pub mod produce_request;
 pub mod record_batch;
 pub mod records;
+pub mod streams_topic;
 #[cfg(test)]
 mod test_support;
 pub mod types;

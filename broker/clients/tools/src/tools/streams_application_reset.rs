@@ -4,6 +4,7 @@
 use std::{collections::BTreeSet, sync::LazyLock};
 
 use milena_client::{Client, Error, GroupKind, ResponseError, TopicPartition, defaults, groups, timestamp};
+use milena_protocol::streams_topic::StreamsTopic;
 
 use crate::{
     group_tools::{
@@ -77,13 +78,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
 
 /// Whether Kafka Streams gives this name to an internal topic of the application.
 pub(super) fn is_named_as_internal(topic: &str, application_id: &str) -> bool {
-    const ENDINGS: [&str; 4] =
-        ["-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
-    const JOINS: [&str; 2] = ["-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION", "-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE"];
-    let numbered = topic.strip_suffix("-topic").and_then(|name| name.rsplit_once('-'));
-    let is_of_a_join = numbered
-        .is_some_and(|(name, number)| number.parse::<u64>().is_ok() && JOINS.iter().any(|it| name.ends_with(it)));
-    topic.starts_with(&format!("{application_id}-")) && (is_of_a_join || ENDINGS.iter().any(|it| topic.ends_with(it)))
+    topic.starts_with(&format!("{application_id}-")) && StreamsTopic::of(topic).is_some()
 }
 
 struct Application<'a> {
