@@ -8,6 +8,7 @@
 pub mod applications;
 pub mod catalog;
 pub mod chunk;
+pub mod history;
 pub mod index;
 pub mod manifest;
 pub mod object;
