@@ -13,6 +13,12 @@
 //!
 //! The decisions are in `dirtiness`, `groups`, `transactions` and `filter`, which use no files. Source: `Cleaner`,
 //! `LogCleanerManager`. Absent: scheduling and threads (in the broker), clocks, and throttling (the caller's [`Pace`]).
+//!
+//! A compacted log syncs each segment before it begins the next, and appends wait for that sync. Otherwise a power cut
+//! could remove the end of a segment, and the gap would look like the result of compaction.
+//!
+//! To limit producer latency, the cleaner reads and writes 64 KiB at a time, at low CPU priority (nice 10). It avoids
+//! frequent syncs, which double the p99 produce latency on a single core.
 
 mod ahead;
 mod dirtiness;

@@ -3,7 +3,14 @@
 //! A [`Log`] is one partition. The broker holds it in that partition's append lock, and every method is synchronous.
 //! Readers use the [`LogReader`] that it publishes, and never take that lock. The pure parts (producer state, leader
 //! epochs, retention, validation) use neither files nor clocks; `now` is an argument everywhere. Absent: sockets,
-//! tokio, metadata, clocks, threads. `docs/storage.md` describes the bytes on disk.
+//! tokio, metadata, clocks, threads. `docs/internals/formats.md` describes the bytes on disk.
+//!
+//! Synced records always survive, and a batch that was being written is either complete or absent after a crash.
+//! Unsynced records survive `kill -9`, but a power cut may lose the newest of them. If the file system reorders
+//! renames, a power cut may also remove the oldest segments of a log that was never synced.
+//!
+//! `partition.metadata` is synced before the first records, so old records never appear in a recreated topic with the
+//! same name.
 
 mod append_origin;
 pub mod checkpoint;

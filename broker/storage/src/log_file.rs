@@ -3,6 +3,20 @@
 //! Bytes are *warm* if this process wrote or verified them and the page cache still holds them. A read of other bytes
 //! may make the kernel read ahead by an unknown distance. Such a read therefore first marks the rest of the file as
 //! unverified. This holds for every reader: a seek, the cleaner, an upload. Reads by other processes are not noticed.
+//!
+//! The broker can query the page cache on ext4, XFS, Btrfs, F2FS, overlayfs and tmpfs. It uses the system call
+//! `cachestat` (Linux 6.5), or `mincore` where that fails or a seccomp filter is active. On other file systems, it
+//! verifies everything. Batches written in the last five seconds are always assumed to be in the page cache.
+//!
+//! Reads do not detect the following faults. The background check (scrub) finds the first three:
+//!
+//! * bytes that went bad on disk after the broker verified them, if another process (such as a backup) reloads them
+//!   into the page cache;
+//! * a changed leader epoch in a batch;
+//! * a `.txnindex` that is missing after a clean shutdown, while the segment's `.index` exists;
+//! * records that a power cut removed from a segment's end, if compaction had just been enabled and the log had no
+//!   checkpointed recovery point yet (the gap then looks like the cleaner's work);
+//! * a checkpoint file that was replaced by an older version with a lower log start offset.
 
 mod verified;
 

@@ -9,6 +9,16 @@
 //! `cut` quarantines the batches after the corruption, `headers` finds epochs and holes, `leftovers` finishes
 //! interrupted operations, `overflow` renames segments that an earlier release misnamed, `rebuild` verifies a segment,
 //! and `snapshots` finds the snapshot to load the producer state from. Source: `LogLoader`.
+//!
+//! An offset gap between segments suggests that a power cut removed a segment's end, so recovery truncates there too.
+//! It accepts the gap if the log may have been compacted, or the gap spans at least 2^30 offsets. The broker also
+//! accepts gaps in a partition directory that was moved into the log dir by hand after a clean shutdown, because that
+//! log may have been compacted. It lists either kind of log in `cleaner-offset-checkpoint`. Gaps in a listed log do not
+//! count as corruption, even after `cleanup.policy` changes.
+//!
+//! Segments below the log start offset are removed. If the whole log ends below that offset, the broker quarantines its
+//! segments, and starts an empty log there. As in Kafka, it then discards the producer state. If the cleaner's
+//! checkpoint is above the log end offset, the whole log is compacted again.
 
 mod cut;
 mod fits;

@@ -5,6 +5,10 @@
 //! kept in `<base offset>.damaged`.
 //!
 //! A segment is replaced by a rename. After a crash it is the old or the new one, and another repair does the rest.
+//!
+//! If this broker has never compacted the log, every offset gap counts as lost records. That includes harmless gaps
+//! copied from a compacted leader or mirror source. The repaired log ends no earlier than the recovery point and the
+//! checkpointed high watermark.
 
 mod markers;
 mod runs;

@@ -4,6 +4,14 @@
 //! ([`MessageView::as_batch_header`]). The file is read in chunks, so that small batches do not cost a system call
 //! each. Bytes that are not a batch end the scan with [`ScanError::Bad`], which has their position. No buffer is larger
 //! than the rest of the file.
+//!
+//! In the old formats:
+//!
+//! * Messages have no producer id and no leader epoch.
+//! * A truncation at an offset inside a compressed message set removes the whole set.
+//! * Format 0 has no timestamp, so timestamp searches skip it, and retention uses the segment file's modification time.
+//! * Fetch version 4 or later returns old messages unchanged, as in Kafka. Versions 0-3 get records converted to format
+//!   0 or 1.
 
 pub(crate) mod chunk;
 

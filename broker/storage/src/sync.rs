@@ -3,6 +3,18 @@
 //! A [`SyncHandle`] is taken under the lock, and lists the files with unsynced bytes. It can run on any thread. The log
 //! then gets a [`Synced`], and advances its recovery point. An error is final: the kernel may have dropped the pages
 //! that it could not write and marked them clean, so a retry would succeed and prove nothing.
+//!
+//! * On Linux, a growing segment is written back in steps of 1 MiB (`sync_file_range`), so that a segment roll does not
+//!   cause a burst of disk writes. This does not replace a sync, but an error counts as a failed sync. As a side
+//!   effect, even records with a very short retention are written to disk.
+//! * Segments are not filled with zeros in advance, although a sync that overwrites is cheaper than one that grows the
+//!   file. Recovery could not tell such zeros from a synced batch that the disk has zeroed, so a witness would hide
+//!   that loss. Only a durable record of each sync's end offset could tell them apart.
+//! * A roll of a plain log needs no sync. The exception is the first roll after a startup that changed the log's files,
+//!   if nothing has synced the directory since.
+//! * A partition's appends wait for the sync of `partition.metadata` before its first records, and for the syncs of a
+//!   compacted roll (also one that retention causes), a truncation, a compaction's renames, a move and a rebuild. Other
+//!   partitions do not wait.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -11,6 +11,11 @@
 //!
 //! The leader epoch decides only where this evidence does not. A log with a later epoch may lack committed records,
 //! because a leader also commits the records of earlier epochs.
+//!
+//! A log is not trusted if its replica has reported a loss, or its disk was restored from an older copy. The controller
+//! detects a restore when another log diverges and has a later epoch. That log must diverge below its own high
+//! watermark, or from the last leader although it has records of that leader's epoch. A log that is merely shorter does
+//! not count as restored. After a controller restore, no log is trusted.
 
 use milena_protocol::{LeaderEpoch, Offset};
 

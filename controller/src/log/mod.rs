@@ -17,6 +17,15 @@
 //! form of topic-partition" before it renames anything to `-stray`.
 //!
 //! This module does not depend on openraft or on the meaning of records.
+//!
+//! At startup, the segments are read in order, and synced before their entries are used.
+//!
+//! | finding | result |
+//! |---|---|
+//! | invalid bytes at the end of the last segment | truncated as an unfinished write |
+//! | invalid bytes that were already synced, according to a later frame's `synced` field | startup fails |
+//! | corruption in an earlier segment or a snapshot, or a missing segment | startup fails |
+//! | a last segment without a valid header | removed, because it was never used |
 
 pub(crate) mod frame;
 pub(crate) mod queue;

@@ -3,6 +3,12 @@
 //! Raft assumes that committed entries are never lost, and that an id identifies one entry. Controllers that were
 //! restored from a backup break both assumptions: they lack entries, and write others under the same ids. So a broker
 //! sends the end of its log whenever it connects. A voter compares the ids that its leader sends.
+//!
+//! A controller that was restored from a backup may have different entries. Such a controller sends the broker no
+//! metadata, and handles none of its requests. The controller first asks a majority of voters to confirm that it is
+//! still the quorum leader. Only then does it tell the broker about the mismatch. The broker then replaces its metadata
+//! with the controller's. If the controller has already deleted those entries after a snapshot, the mismatch goes
+//! unnoticed. The broker loads that snapshot without a warning, and does not pause retention.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 

@@ -1,5 +1,5 @@
 //! The decisions of `milena backup`, without IO. `docs/decisions/0020-backups.md` has the invariants, and
-//! `docs/backup-format.md` the format.
+//! `docs/internals/formats.md` the format.
 //!
 //! A [`catalog::Point`] names a [`manifest::Manifest`], which names indexes, which name chunks of batches.
 //!

@@ -3,6 +3,23 @@
 //! A truncation removes the newest value of a key, and the cleaner may have removed the older values. A declared loss
 //! may remove a tombstone that the follower has not copied yet. In both cases the log is rebuilt. A log that is a
 //! prefix of its leader's log only needs to fetch.
+//!
+//! A log has diverged in these cases:
+//!
+//! * The leader demands a truncation of committed records.
+//! * The leader demands any truncation, and was elected uncleanly or without waiting for this replica. The controller
+//!   remembers such an election until the replica is in sync.
+//! * While the replica was out of sync, missing or corrupt records were declared lost, and the partition continued
+//!   without them. An operator can declare records lost, and so does an automatic repair if no replica has the records.
+//! * The replica continued without such records, and a replica that was out of sync, and so may still have them, is
+//!   elected.
+//!
+//! With each new leader, a diverged follower tries to fetch again.
+//!
+//! The replica stays out of sync until the rebuild is done. If the leader's own log is corrupt or lacks records, a
+//! replica keeps fetching instead of waiting for a rebuild. It rejoins the ISR, and can repair the leader's log. Only a
+//! replica that would have to truncate committed records still waits. An ordinary failover causes no rebuild, unless
+//! the new leader's log lacks leader epochs.
 
 use std::ops::Range;
 

@@ -5,6 +5,53 @@
 //! holds the source's record, or the copy fails.
 //!
 //! Absent: truncation. A failure leaves the log as it is.
+//!
+//! # Divergence checks
+//!
+//! Every Fetch carries the source's leader epoch, so the target notices leader changes there. After an error, a pause,
+//! or a leader change in either cluster, the target fetches the last copied batch again, and compares it with its own
+//! copy. If compaction has changed the batch, only the remaining records are compared. Later fetches carry
+//! `last_fetched_epoch`. The target follows the source's deletions of old records only after these checks pass.
+//! `docs/mirroring.md` names the divergence that these checks do not detect.
+//!
+//! | if the source | then the copy on the target |
+//! |---|---|
+//! | has a different batch, a batch that spans the copy's end offset, or a diverging leader epoch | fails |
+//! | reports a high watermark below the copy's end offset | checks with ListOffsets, which a newly elected source leader rejects until its high watermark is correct |
+//! | has a shorter log than the copy, lacks the topic, or has another topic id | fails if this lasts 5 s and all source brokers return the same Metadata |
+//! | has a log start offset above the copy's end offset | fails, unless the source's first batch begins at that end offset, or the copy is new |
+//! | has a lower log start offset than an empty copy | fails, unless that log start offset dates from before a failback |
+//! | has a gap in its offsets | continues, unless the copy is late |
+//! | returns no records below its high watermark | waits, unless the source proves a gap |
+//!
+//! # Late copies
+//!
+//! A missed tombstone or transaction marker could keep a deleted key, or make an aborted record look committed. The
+//! target therefore tracks `Reached`: the latest time up to which it has copied and committed all of the source's
+//! records. If `Reached` is older than `delete.retention.ms`, the copy is *late*, and any offset gap fails the topic.
+//! This rule does not apply while the target's partition is empty.
+//!
+//! * The target polls the source's `cleanup.policy` and `delete.retention.ms`, even while paused. Before it accepts an
+//!   offset gap, it must have read these configs within the last 5 s.
+//! * Compaction may have been enabled on the source only briefly. The mirror might never see that setting. So after its
+//!   first catch-up, it assumes that compaction caused any new offset gap, whatever `cleanup.policy` says now.
+//! * A new leader must know when the mirror last caught up, and the source's lowest `delete.retention.ms` since then.
+//!   So the leader periodically stores both in the cluster metadata.
+//! * When a topic is mirrored back to its old source (failback), its lag is measured from the original cutover.
+//!
+//! # Cutover
+//!
+//! In a normal cutover (`Ending`), the target leader first asks all source brokers who leads the source partition,
+//! because one broker's metadata may be stale. It copies until no transaction is open and both logs have the same end
+//! offset, according to ListOffsets. If the source's log ends with an offset gap, the target leader appends an empty
+//! batch to reach the same end offset. The source may have acknowledged `acks=1` records above its high watermark, so
+//! the target also waits until those are committed. To see them, it sends ListOffsets with Kafka's debugging replica id
+//! (-2). If that request fails, it does not wait.
+//!
+//! With `--stop --force`, the target leader aborts open transactions instead of waiting. Every cutover ends when the
+//! leader has committed its whole log, and reports its end offset (the *stop offset*) to the controller.
+//!
+//! After the cutover, the target checks every 3 s whether producers still write to the source.
 
 pub mod batches;
 mod cleanup_history;

@@ -3,6 +3,18 @@
 //! The source's topic must have begun as a copy of the local topic. If both logs still end where that copy was stopped,
 //! the topic joins the mirror. Otherwise it has diverged, and stays unchanged until an operator runs a recovery that
 //! quarantines its logs.
+//!
+//! In a failback, the old source compares each partition's end offset with the offsets stored at the cutover. If they
+//! differ, the stored offsets tell which records only the old source has. In three cases they cannot, and the
+//! partition's whole log on the old source counts as diverged: no offsets were stored, the old source has lost records
+//! that the mirror had copied, or the topic was FAILED at the cutover.
+//!
+//! `--recover` marks a diverged topic FAILED, waits until its partition leaders confirm that, and deletes it. The
+//! brokers then keep the topic's logs as `-stray` directories. A broker that has not yet learned that the topic is
+//! mirrored may delete them instead. The wait rules this out for the leaders, but not for the followers. A broker also
+//! stores the offset at which the divergent records begin, if the last batch copied before the cutover is unchanged.
+//! `--recover` does not simply truncate the divergent records. Compaction may have removed the older values of their
+//! keys, so truncation could lose these keys entirely.
 
 use milena_metadata::mirror::MirroredPartition;
 use milena_protocol::kafka_uuid;

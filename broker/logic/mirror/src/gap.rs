@@ -9,6 +9,14 @@
 //! passes them to [`evidence`]. These offsets only rise, so the leader also had the fetch offsets on its disk earlier.
 //!
 //! Absent: a search by timestamp. Timestamps need not rise with offsets, so a search cannot prove that a range is empty.
+//!
+//! A source shows in these ways that it has an offset on its own disk:
+//!
+//! | source | how it shows that |
+//! |---|---|
+//! | Milena, and Kafka from 3.5 on | ListOffsets returns the local log start offset. |
+//! | earlier Kafka | It has no remote storage. The mirror recognizes it by its support for AlterReplicaLogDirs. |
+//! | another product without ListOffsets version 8 | It cannot. The gap ends with the partition's next record. |
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};

@@ -3,6 +3,23 @@
 //! Until a partition is stopped, the source's offset replaces any lower one. Afterwards it replaces a client's commit,
 //! or a missing offset, only if it has changed at the source. So an operator's reset or deletion is kept. When the
 //! coordinator writes the offset, it checks that the group has no members, and that the offset increases.
+//!
+//! | subject | rule |
+//! |---|---|
+//! | value | A copied offset keeps its metadata string, gets leader epoch -1, and is capped at the target's high watermark or stop offset. |
+//! | conditions | An offset is copied only if that cap is known, the topic is not FAILED, and the source's topic id is unchanged. The coordinator checks atomically that the group is empty, the offset increases, and no transaction is open. |
+//! | protocol | The copied offsets are stored in a simple group (a group without a protocol), which classic, consumer and streams members can join. |
+//! | expiry | The mirror rewrites a copied offset after a tenth of `offsets.retention.minutes` to keep it from expiring, as long as the source still has an offset for that partition. |
+//! | share groups | The broker reads start offsets from the source's share coordinators. It writes them only if the group on the target is empty and its group epoch is unchanged. |
+//! | reverse mirrors | If the source mirrors a stopped partition back from the target, its group offsets are not copied, because they came from the target. |
+//! | after the cutover | Offsets that the mirror wrote are marked with tagged field 127, and still follow the source. For them, OffsetFetch returns at least the log start offset that the partition had at the cutover. The mirror overwrites a client's commit, adds a missing offset, or moves a share group only when it sees the source's offset change. |
+//!
+//! After the cutover, a group may still consume from the source. The target's coordinator notices its commits by
+//! comparing the source's offsets with the previous ones, which it keeps only in memory. After a coordinator failover,
+//! these previous offsets are gone. The new coordinator then misses two kinds of changes that happened on the source
+//! before its election: the progress of a share group, and the first commit of a group. `--describe` shows such groups
+//! as behind. Below `metadata.version` 4.0, the new coordinator misses the earlier changes of every group, because it
+//! cannot tell copied offsets from clients' commits.
 
 pub mod requests;
 

@@ -4,8 +4,17 @@
 //! metadata record ──> manifest ──> pages ──> segments: an index, and chunks of whole batches
 //! ```
 //!
-//! Only a lost or corrupt object is ever written again. `docs/tiering-inside.md` has the reasons. Absent: the store,
-//! clocks, randomness.
+//! Only a lost or corrupt object is ever written again. `docs/internals/formats.md` lists the objects. Absent: the
+//! store, clocks, randomness.
+//!
+//! The log start and the end of the tier are stored in the cluster metadata, so truncating a local log after a crash
+//! cannot delete tiered records.
+//!
+//! The metadata has one small record per partition. So it does not grow with the number of segments, and a new leader
+//! knows the end of the tier without reading the store.
+//!
+//! The object store needs an atomic PUT, with consistent reads and listings. It needs no multipart uploads, range reads
+//! or conditional writes.
 
 mod catalog;
 mod checksum;

@@ -2,7 +2,54 @@
 //!
 //! Each tiered partition that this broker leads has a task, which ends with the leader epoch. A task holds the append
 //! lock only to move the local log start. It may be aborted at any step, because a change takes effect only when it is
-//! committed in the metadata. `docs/tiering-inside.md` has the rules. A broker without a store runs none of this.
+//! committed in the metadata. A broker without a store runs none of this.
+//!
+//! # Uploads
+//!
+//! 1. The leader picks a closed segment that ends at or below the last stable offset. Replicas roll segments at
+//!    different offsets, so a new leader may begin uploading mid-segment.
+//! 2. The leader verifies each batch, and uploads the segment in chunks, its index and a new manifest. Rejected writes
+//!    are retried for eight seconds.
+//! 3. The leader asks the controller to commit the new manifest, and retries until it gets a response. The controller
+//!    accepts only the current leader epoch and broker epoch, and only the next manifest version.
+//! 4. Before local retention deletes a segment, the broker uploads its lost objects again. It can recreate a lost index
+//!    only if its local batches are identical to the uploaded ones. Followers start their local logs where the leader
+//!    does.
+//!
+//! # Replicas
+//!
+//! A follower that fetches offsets no longer on its leader's disk gets `OFFSET_OUT_OF_RANGE`, never
+//! `OFFSET_MOVED_TO_TIERED_STORAGE`. If the cluster metadata shows that those records are tiered, the follower resets
+//! its log (log messages say "restart"). It empties the log, and resumes fetching where a remote segment ends. It loads
+//! the producer state from that segment's index.
+//!
+//! No election changes tiered records. After an unclean election or a power cut, the leader may lack the last uploaded
+//! record, or have a different leader epoch at that offset. Before it serves clients, that leader empties its local log
+//! and continues after the tiered records, waiting for the object store if necessary.
+//!
+//! A follower or leader that has emptied its log as described above knows only each producer's last batch, and no
+//! leader epochs of earlier offsets. It has no open transactions, because segments are uploaded only after their
+//! transactions end. If the index with the producer state is lost, the replica tries later segments. If no index is
+//! left, it waits.
+//!
+//! A replica loses the producer state of tiered batches if it crashes without disk space for its producer snapshot, or
+//! if a power cut removes its whole local log. If that replica leads and a producer retries such a batch, the batch is
+//! written twice.
+//!
+//! # Counts, times and missing objects
+//!
+//! A failed read proves nothing. These rules use a count, a time or the response "not found":
+//!
+//! | rule | if it is wrong |
+//! |---|---|
+//! | After five failed reads of a manifest, the leader rebuilds it, and local retention stops. | The rebuilt manifest has the same segments, or the rebuild fails and the leader waits. |
+//! | After five failed reads of an index, or if an object is missing or has the wrong size, a replica uploads it again. | The replica writes a chunk only with the checksum in its index, and an index only for chunks that equal the stored ones. |
+//! | After five failed reads of an index whose first chunk exists, a replica that resets its log takes the producer state of a later segment. | Its log starts later. Without a later segment, it waits for the object or for the operator. |
+//! | The leader fills a gap with an empty batch if the marker exists, the listing has no newer object, and no replica has the offsets. | This relies on consistent listings, as all of tiering does. |
+//! | With `unclean.leader.election.enable=true`, the leader waits only `replica.lag.time.max.ms` for an out-of-sync replica that may have a gap's offsets. | The config is the consent, as for an unclean election. The time only delays the loss. It never ends a wait for an in-sync replica or for the store. |
+//! | A repair does without the tier if the marker exists, and the chunk or its index is not found. | The plan of a recovery then names the offsets, and the operator decides. The repair keeps trying. |
+//! | Objects are deleted `file.delete.delay.ms` after a commit has dropped them. | A slow reader gets an error, and retries. |
+//! | The metadata forgets a deleted topic after two empty listings. | An object stays in the store. |
 
 mod buffers;
 mod deleted;

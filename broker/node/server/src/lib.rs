@@ -3,6 +3,30 @@
 //! [`Broker::start`] builds the components in order, and [`Broker::shutdown`] stops them. [`server`] reads requests
 //! from connections, and [`handlers`] respond to them. The partitions are in `milena_replica`, and the metadata is in
 //! `milena_controller`.
+//!
+//! | module | job |
+//! |---|---|
+//! | `startup` | starts the components in order; `meeting` finds nodes through ZooKeeper; `adoption` migrates Kafka's directories |
+//! | `server` | accepts, limits and serves connections; `interceptor` is the one place where `milena dev` gets their requests |
+//! | `handlers` | one file per API; the table `apis!` defines dispatch, permissions, auditing and the ApiVersions response |
+//! | `node`, `metrics` | `Node`: the components that handlers use; request and connection counters |
+//! | `coordinators` | loads and runs the group, transaction and share coordinators |
+//! | `share` | delivers records to share groups |
+//! | `mirroring`, `mirror_links` | copies other clusters; exposes running mirrors to handlers |
+//! | `registry`, `registry_topic` | reads, writes, creates and protects the schema registry's topic |
+//! | `schema_checks` | asks the registry whether produced records may name a schema, and caches the result |
+//! | `metadata_updates`, `topic_settings` | applies metadata changes; combines topic and broker configs |
+//! | `lifecycle` | heartbeats, fencing, controlled shutdown |
+//! | `successors` | confirms leadership before a read |
+//! | `quotas`, `client_metrics` | client quotas, and client metrics subscriptions |
+//! | `sasl`, `kept_security` | JAAS files and identity provider keys; saves dynamic security configs for the next startup |
+//! | `current_acls`, `authorizer_log` | keeps a controller from using stale ACLs; logs authorization decisions |
+//! | `audit` | the audit log: describes each type of change, formats the lines, and limits repeated ones |
+//! | `kafka_guard` | keeps Apache Kafka from starting on these directories |
+//! | `bootstrap_records`, `replaced_metadata` | initial records from `milena storage format`; pauses retention after a controller restore |
+//! | `dense_requests`, `descriptors` | limits the memory of decoded requests, and open files |
+//! | `auto_creation`, `streams_topics` | automatic creation of topics, including internal topics |
+//! | `logging` | log format and levels |
 
 pub mod audit;
 mod authorizer_log;

@@ -2,6 +2,19 @@
 //!
 //! A single-node cluster needs neither, because its controller starts and stops with its broker. Source:
 //! `BrokerLifecycleManager`.
+//!
+//! With `acks=1`, a leader acknowledges writes without its followers, so it must find out by other means that it has
+//! been replaced:
+//!
+//! * The controller unfences a broker only after the broker has read the metadata up to its own fencing, and so knows
+//!   which leaderships it lost.
+//! * A broker stops leading when a heartbeat response says that it is fenced.
+//! * A broker asks to be fenced if its metadata has lagged behind the controller's for `broker.session.timeout.ms`, and
+//!   each of its partitions has another in-sync replica.
+//! * A broker whose process was frozen for over half of `broker.session.timeout.ms` may have been replaced. It holds
+//!   produce requests until its metadata is current, for at most ten seconds.
+//!
+//! A broker that merely cannot reach a controller remains the leader, as in Kafka.
 
 mod desired_state;
 mod pauses;

@@ -2,6 +2,9 @@
 //!
 //! The log reads the headers of its last segments once: when a sequence is out of order, or before one of these
 //! segments is removed.
+//!
+//! The search before a removal is skipped if the segments total more than 64 MiB. As in Kafka, if one of the batches is
+//! already deleted, its retry is not recognised as a duplicate.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

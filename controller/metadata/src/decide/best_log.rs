@@ -9,8 +9,44 @@
 //! and its log has no known defect. A replica is *absent* if its broker is dead or cannot read the log. An earlier
 //! report of an absent replica still counts as evidence about the other logs.
 //!
-//! [`rank_logs`] orders the logs. If they conflict, only an unclean election chooses. `docs/replication.md` has the rules
-//! and their limits.
+//! [`rank_logs`] orders the logs. If they conflict, only an unclean election chooses.
+//!
+//! # Witnesses
+//!
+//! The *last complete replicas* are those that were in the ISR or ELR when the partition lost its leader. A replica
+//! that left the ELR only because it crashed also counts. If ELR is disabled or `min.insync.replicas` is 1, the last
+//! complete replicas are the last leader and any replicas that left the ISR at the same moment.
+//!
+//! An election stops waiting for absent replicas if it has these witnesses:
+//!
+//! | witnesses | why that is enough |
+//! |---|---|
+//! | one that has synced before each acknowledgement | No crash can have removed a committed record from it. |
+//! | two, if all last complete replicas have reported | After a power cut on one machine, the other witness still has all committed records. |
+//!
+//! When it stops waiting, the controller elects the most up-to-date running replica. That replica must have all records
+//! of the most up-to-date witness.
+//!
+//! The controller waits one broker session timeout for absent replicas. It also waits while a broker runs but is still
+//! fenced, because that broker may be recovering its logs, and for one session timeout afterwards. A replica may become
+//! absent after it has reported, for example in a second power cut. It cannot lead then, but its report still
+//! disqualifies a witness that lacks committed records. If it has reported a longer log than all running replicas have,
+//! only a synced witness is enough. If a broker reports that its metadata was replaced, as after a controller restore,
+//! the recorded ISR may be outdated. The controller then trusts no witness, and keeps waiting for the absent replicas.
+//!
+//! If log recovery after a crash truncates more than an unfinished last batch, the cause may be corruption. The replica
+//! may then lack committed records, so the election does not rely on it.
+//!
+//! # Limits
+//!
+//! * Without `flush.messages=1`, a power cut can remove committed records from a replica that the controller considers
+//!   complete. The election then does not wait for a missing disk, or for an offline replica that a reassignment is
+//!   adding. If the only other copy is there, the records are lost. If two formerly in-sync replicas both lost the
+//!   records, the controller does not wait for an out-of-sync replica that may still have them.
+//! * If all last complete replicas have lost records, only high watermarks, leader epochs and log end offsets decide
+//!   the election. A stored high watermark lags, so committed records can then be lost. For example, replica A's log
+//!   ends with records of epoch 1, which were committed only in epoch 3. Replica B lacks them, but has uncommitted
+//!   records of epoch 2. B wins the election if A's high watermark does not show the commit.
 
 use milena_protocol::TopicIdPartition;
 

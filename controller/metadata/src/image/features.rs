@@ -22,7 +22,8 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// The feature that says how transactions end (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
-/// Milena's own feature. It says which metadata records and which messages between nodes may be used.
+/// Milena's own feature. It says which metadata records and which messages between nodes may be used. Code that adds a
+/// record or such a message must raise [`MILENA_VERSION_MAX`], and check the level.
 ///
 /// | level | what it allows |
 /// |---|---|

@@ -13,6 +13,34 @@
 //!
 //! Source: `TransactionCoordinator`, `TransactionMetadata`, `TransactionStateManager`, KIP-98, KIP-360, KIP-890. Absent: two-phase
 //! commit (KIP-939), which Kafka 4.3 does not serve either.
+//!
+//! A producer with `transaction.version` 2:
+//!
+//! ```text
+//!  producer                    transaction coordinator                 partitions
+//!  │ InitProducerId ─────────> │ Empty, epoch 0                        │
+//!  │ Produce ──────────────────┼─────────────────────────────────────> │ is the partition in the transaction?
+//!  │                           │ <──────── adds it: Ongoing ────────── │ then the batch is appended; the last
+//!  │                           │                                       │ stable offset stays before it
+//!  │ TxnOffsetCommit ──────────┼─────────────────────────────────────> │ __consumer_offsets: pending offsets
+//!  │ EndTxn(commit) ─────────> │ PrepareCommit: the decision           │
+//!  │ <── epoch 1 ──────────────│                                       │
+//!  │                           │ ── markers, until all are written ──> │ COMMIT with epoch 1: the old epoch is fenced,
+//!  │                           │                                       │ offsets count, the last stable offset moves
+//!  │                           │ CompleteCommit <───────────────────── │
+//! ```
+//!
+//! * Some producers, such as librdkafka, keep their epoch across transactions, so a new AddPartitionsToTxn,
+//!   AddOffsetsToTxn or EndTxn can look like a retry. In Kafka, a coordinator that was replaced without noticing can
+//!   then wrongly report success. Milena writes a record even for such an apparent retry. A replaced coordinator cannot
+//!   replicate that record, so the request fails.
+//! * An InitProducerId with a stale epoch changes nothing. In Kafka, it aborts the current producer's transaction. With
+//!   `transaction.version` 0, a record cannot store the last epoch, so a bump that is repeated after a failover is
+//!   fenced.
+//! * With `transaction.version` 2, a commit without partitions succeeds. So it does if the coordinator's log has lost
+//!   the transaction's records, as in an unclean election or a power cut of all replicas.
+//! * An InitProducerId that times out can still raise the producer epoch, because its record may be committed later. In
+//!   Kafka, that happens only after a coordinator reload.
 
 mod add_partitions;
 mod end_transaction;

@@ -3,6 +3,14 @@
 //! A broker counts the bytes that it sends or fetches for throttled replicas. While their rate is above the limit,
 //! replicas that are not in sync have to wait. `now` is the monotonic clock. Source: `ReplicationQuotaManager`,
 //! `SimpleRate`.
+//!
+//! A replica that producers wait for is never throttled. The high watermark waits for the ISR, for replicas that are
+//! being added to it, and for replicas that have caught up within `replica.lag.time.max.ms`. So a move may exceed its
+//! throttle just before it ends. Kafka's leader exempts only the ISR.
+//!
+//! A follower cannot tell from its metadata that the leader waits for it. It throttles a replica only if the leader's
+//! last response had a high watermark beyond the replica's log end. So the leader reports at most the fetch offset as
+//! the high watermark to a replica that it waits for. A Kafka leader in a joined cluster does not do this.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

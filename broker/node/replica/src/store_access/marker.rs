@@ -6,6 +6,9 @@
 //! ```
 //!
 //! The id is in the name, so brokers that mark a shared store at the same moment overwrite nothing. The content does not matter.
+//!
+//! The controller rejects uploads with another id as long as any partition has a manifest, even an empty one. The
+//! leader checks that the marker exists before and after each upload.
 
 use bytes::Bytes;
 use milena_metadata::image::MetadataImage;

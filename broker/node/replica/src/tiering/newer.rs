@@ -2,6 +2,23 @@
 //!
 //! A failed read proves nothing. If the leader's log may lack records that a newer object has, the leader reads that
 //! object, rebuilds the catalog from the segments, or waits. Only the operator lets it continue without the object.
+//!
+//! Restored metadata may point to an old manifest, say version 5. So a new leader lists the stored manifests. Version 7
+//! or higher shows that the metadata is outdated. Version 6 alone proves nothing, because a failed upload can leave it
+//! behind. The leader trusts version 6 only if version 5 is lost, or if there is an offset gap between the remote and
+//! local logs. If the metadata is outdated, the leader commits the newest readable manifest that continues version 5.
+//! It ignores manifests from an earlier restore that the operator has undone, even if version 5 is lost. The cluster
+//! also sets `remote.log.orphan.removal.paused`, which stops all deletions from the object store.
+//!
+//! The newer manifest may list segments that the restored metadata does not know. The leader's log may end before these
+//! segments do, or hold different records, for example if it was restored too. The leader then trusts its local log,
+//! and drops those of the segments that reach past the log's start. The leader keeps the remote segment in which its
+//! log starts, if the log already reached that segment's end before the election.
+//!
+//! If a manifest cannot be read in whole or in part, the leader rebuilds it from each segment's index and first batch.
+//! The rebuild also pauses object deletion. It fails if the log was ever compacted (which leaves offset gaps), has more
+//! than 50,000 segments, has an unreadable segment that it may need, or has two different segments that end at the same
+//! offset (possible after a restore).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

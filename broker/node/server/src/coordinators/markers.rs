@@ -3,6 +3,10 @@
 //! Both this broker's coordinator and the WriteTxnMarkers handler write markers through this module. A request from
 //! another broker can arrive after its own retry, and must not end the producer's next transaction: see
 //! [`Marker::number`]. Source: `KafkaApis.handleWriteTxnMarkersRequest`.
+//!
+//! The detection of late markers does not cover markers without a number, such as Apache Kafka's, so brokers also avoid
+//! delaying any marker. A broker appends a marker even if earlier markers are not replicated yet, or if its memory for
+//! responses is full.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,6 +4,9 @@
 //! Kafka always creates an empty log. But a leader with an empty log makes its followers truncate their logs. So Milena
 //! creates one only if the replica cannot lead, or if no other replica exists. Until then the missing log itself is the
 //! record of the loss, and no crash erases it.
+//!
+//! A log that exists can still lack records: it may end below its recovery point, or its disk may have been absent
+//! while the broker ran. The broker reports these cases to the controller as a loss, too.
 
 use milena_metadata::PartitionRegistration;
 use milena_metadata::log_report::Loss;

@@ -1,4 +1,10 @@
 //! Writes the checkpoint files of the log dirs.
+//!
+//! Before the broker truncates synced records, it lowers the recovery point in its checkpoint file. Otherwise a crash
+//! during the truncation would look like corruption. One checkpoint covers all truncations of a Fetch response. If
+//! committed records were truncated, or are missing at startup, the broker lowers the checkpointed high watermark
+//! before it fetches again. If the log start offset or the first uncompacted offset decreases, the broker checkpoints
+//! the new value before the next append.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,6 +3,31 @@
 //!
 //! A hung log dir is not offline. Its replicas leave the ISR wherever other replicas remain (`placement`), it takes no
 //! new partitions, and metadata changes do not wait for it (`catching_up`). All this ends when the disk responds again.
+//!
+//! Until then:
+//!
+//! * Producers wait if the hanging log dir has a partition's last in-sync replica. Other log dirs keep working. But a
+//!   connection with a blocked write gets no further responses, so that producer's requests for other partitions on
+//!   this broker also wait until they time out.
+//! * New partitions go to another log dir, or wait. A replica whose creation is blocked stays offline until the disk
+//!   responds, and so does a later replica with the same name.
+//! * When the broker applies a metadata change, it waits up to two seconds for a new or existing partition whose disk
+//!   is blocked. Once the log dir counts as hanging, it does not wait. A loss of leadership always takes effect
+//!   immediately.
+//! * Compaction skips the hanging log dir. One more cleaner thread runs meanwhile, because the others may be blocked
+//!   there.
+//! * Reads that take more than a second fail with `KAFKA_STORAGE_ERROR`. After such a failure, all reads that need the
+//!   disk fail at once, until a blocked read ends.
+//! * Moves between log dirs may stop on the whole broker. A new move to the hanging log dir fails with
+//!   `KAFKA_STORAGE_ERROR`. So does DescribeProducers for a partition whose write is blocked.
+//!
+//! Other blocked reads are not detected. Two limits also apply before a log dir counts as hanging. At most 32 threads
+//! read from one log dir, and a read fails if it waits 30 seconds for a thread. DescribeLogDirs waits two seconds for
+//! the size of a disk, and then reports it as unknown (-1).
+//!
+//! A blocked read can still delay other log dirs in two cases. If the leader's read for a follower blocks, that
+//! fetcher's other partitions wait until the log dir counts as hanging, which needs a blocked write. And on a network
+//! volume, sending a response or closing a file can block a thread that serves connections.
 
 use std::pin::pin;
 use std::sync::Arc;

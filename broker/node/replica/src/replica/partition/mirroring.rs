@@ -2,6 +2,19 @@
 //!
 //! The log learns the [`MirrorPhase`] under the append lock, from the same metadata as its leader epoch. The stop raises that epoch,
 //! so no replica gets a record after the stop offset before it knows that offset. [`crate::mirroring`] moves the log start.
+//!
+//! | subject | rule |
+//! |---|---|
+//! | clients | During the cutover, Produce returns `NOT_ENOUGH_REPLICAS` and AddPartitionsToTxn returns `COORDINATOR_LOAD_IN_PROGRESS`. Java and librdkafka retry both. |
+//! | ordering | A later batch does not overtake one that was rejected during the cutover. |
+//! | producer ids | The log discards the state of the source's producers when an append or a replay reaches the stop offset. If the log ends at that offset, a clean shutdown writes an empty producer snapshot for Kafka. |
+//! | formats 0 and 1 | A message in format 0 or 1 never begins a leader epoch. A follower whose log has no leader epoch truncates it to the stop offset. |
+//! | gaps | Offset gaps are always inside a segment, never between segments, and reads and log recovery accept them there. `milena repair` reports them as losses if the copy was never compacted. |
+//! | retention | `retention.*` is disabled until the cutover. Compaction continues. Local retention continues, but keeps the last batch for comparison. |
+//! | log start offset | A tiered log commits a new log start offset to the cluster metadata before it applies that offset. |
+//!
+//! After `--stop --force`, a replica may have uncommitted mirrored records beyond the cutover offset. If it becomes the
+//! leader, it recognizes them by their leader epoch, and truncates them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,9 @@
 //! Plans reads from the published state of a log, without the append lock, and handles failed reads.
+//!
+//! A read that fails during a truncation is not corruption. Readers take no lock, so a truncation may remove the bytes
+//! that they are reading. The read gets `NOT_LEADER_OR_FOLLOWER`, or its connection is closed if the response is being
+//! sent. If new records have already replaced the truncated bytes, the fetching follower notices a wrong checksum or
+//! leader epoch, and fetches again.
 
 use std::path::PathBuf;
 use std::sync::Arc;

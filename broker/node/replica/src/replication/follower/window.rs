@@ -9,6 +9,14 @@
 //!
 //! A Kafka leader gets one request at a time, because its partition responses do not name the position that they were
 //! read for.
+//!
+//! With one Fetch response per round trip, a round trip of 50 ms would limit a partition to 20 MB/s. In a stream, the
+//! high watermark still advances only when the follower reports that it has written the records.
+//!
+//! * The leader stops sending ahead when it has no more records, or when it rejects the log end offset that the
+//!   follower reports. It also stops if the follower has reported no progress for 40 responses.
+//! * A follower asks for no stream while `follower.replication.throttled.rate` applies to its replica.
+//!   `leader.replication.throttled.rate` also limits the records that are sent ahead.
 
 use std::collections::VecDeque;
 use std::time::Duration;
