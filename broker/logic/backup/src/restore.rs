@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use milena_protocol::{Offset, Timestamp};
+use milena_mirror::copy::batches::Batch;
+use milena_protocol::record_batch::recompute_crc;
+use milena_protocol::{BatchHeader, Offset, Timestamp};
 use uuid::Uuid;
 
 use crate::chunk::{Chunk, Extent};
@@ -169,7 +171,8 @@ impl Replay {
         chunk.extents.iter().any(|extent| self.position(extent).is_some())
     }
 
-    fn extents(&self) -> impl Iterator<Item = (&Extent, Saved)> {
+    /// The extents that the target lacks, each with its partition's range.
+    pub fn extents(&self) -> impl Iterator<Item = (&Extent, Saved)> {
         let extents = self.chunks.iter().flat_map(|chunk| &chunk.extents);
         extents.filter_map(|extent| Some((extent, self.position(extent)?.saved)))
     }
@@ -202,9 +205,24 @@ impl Position {
         let batches =
             request.entry(extent.partition).or_insert(Batches { at, start: self.saved.start, records: Vec::new() });
         for batch in wanted {
-            batches.records.extend_from_slice(batch.bytes());
+            push_without_delete_horizon(batch, &mut batches.records);
         }
         Ok(())
+    }
+}
+
+/// A chain may have a tombstone or a marker together with the records that the source has since removed for it. With the
+/// source's delete horizon, the target could remove it while a consumer is between the two. Without one, the target's
+/// cleaner sets a new horizon when it removes these records.
+///
+/// The base timestamp stays, so each record keeps its bytes and its timestamp.
+fn push_without_delete_horizon(batch: &Batch<'_>, output: &mut Vec<u8>) {
+    let (header, position) = (batch.header(), output.len());
+    output.extend_from_slice(batch.bytes());
+    if matches!(batch, Batch::New(_)) && header.attributes.has_delete_horizon() {
+        let copy = &mut output[position..];
+        BatchHeader { attributes: header.attributes.with_delete_horizon(false), ..header }.write(copy);
+        recompute_crc(copy);
     }
 }
 
@@ -218,6 +236,10 @@ pub struct Configs {
 
 #[cfg(test)]
 mod tests {
+    use milena_mirror::copy::batches::walk;
+    use milena_protocol::Codec;
+    use milena_protocol::records::BatchBuilder;
+
     use super::*;
     use crate::object::ObjectRef;
     use crate::partition::Partition;
@@ -251,6 +273,34 @@ mod tests {
         assert_eq!(hole_at(&[(10, 20), (21, 30)]), Some(20));
         assert_eq!(hole_at(&[(10, 20), (15, 30)]), Some(20));
         assert_eq!(hole_at(&[(10, 29)]), Some(29));
+    }
+
+    #[test]
+    fn a_restored_batch_loses_its_delete_horizon_and_nothing_else() {
+        for (codec, is_marker) in [(Codec::None, false), (Codec::Gzip, false), (Codec::None, true)] {
+            let original = BatchBuilder::new().base_offset(29).append(5, Some(b"k"), None, []).build().unwrap();
+            let original = BatchHeader::parse(&original).unwrap();
+            let original = BatchHeader { attributes: original.attributes.with_control(is_marker), ..original };
+            let mut builder = BatchBuilder::replacing(&original, codec, Some(NOW));
+            builder.append_with_offset_delta(0, 5, Some(b"k"), None, []);
+            let saved = Bytes::from(builder.build().unwrap().to_vec());
+
+            let mut replay = replay(&[(10, 30)]).1.unwrap();
+            let mut chunk = replay.chunks[0].clone();
+            chunk.extents[0].size = saved.len();
+            let mut request = Request::new();
+            replay.take(&chunk, &saved, &mut request).unwrap();
+
+            let (Batch::New(before), Batch::New(after)) =
+                (walk(&saved).unwrap()[0], walk(&request[&0].records).unwrap()[0])
+            else {
+                panic!("both batches have format 2");
+            };
+            assert!(after.crc_is_valid() && after.record_bytes() == before.record_bytes());
+            assert_eq!((before.header().delete_horizon_ms(), after.header().delete_horizon_ms()), (Some(NOW), None));
+            let attributes = after.header().attributes.with_delete_horizon(true);
+            assert_eq!(BatchHeader { attributes, crc: before.header().crc, ..*after.header() }, *before.header());
+        }
     }
 
     #[test]
