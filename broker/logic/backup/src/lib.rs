@@ -8,9 +8,11 @@
 pub mod applications;
 pub mod catalog;
 pub mod chunk;
+pub mod copy_request;
 pub mod history;
 pub mod index;
 pub mod manifest;
 pub mod object;
 pub mod partition;
 pub mod restore;
+pub mod streams;

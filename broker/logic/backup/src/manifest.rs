@@ -2,7 +2,7 @@
 //!
 //! It has no time of its own, so a point after no change names the manifest of the point before it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use milena_protocol::Offset;
@@ -26,6 +26,9 @@ pub struct Manifest {
     pub losses: Vec<Loss>,
     /// Oldest first.
     pub indexes: Vec<IndexRef>,
+    /// The ids of the requests for a whole copy that the backup has followed.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub copy_requests: BTreeSet<u32>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

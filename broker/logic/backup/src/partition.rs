@@ -5,6 +5,7 @@
 //!
 //! A chain is never repaired. After any doubt, a new chain begins at the source's log start.
 
+mod comparison;
 mod invariants;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::chunk::Extent;
+use comparison::{Fingerprint, Step};
 
 /// A partition that fails for this long is left out of the point.
 pub const FAILURE_TIMEOUT_MS: i64 = 30_000;
@@ -44,9 +46,9 @@ pub struct Partition {
     chain: Option<Chain>,
     #[serde(skip)]
     attempt: Attempt,
-    /// The source's leader epoch in which the chain's last batch was fetched or compared, without an error since.
+    /// How far the chain has been compared with the source's leader of this epoch, without an error since.
     #[serde(skip)]
-    confirmed_in: Option<LeaderEpoch>,
+    comparison: Option<(LeaderEpoch, Step)>,
 }
 
 /// The offsets of a partition in a point.
@@ -74,21 +76,19 @@ struct Chain {
     batches_end: Offset,
     /// The source has no records from `batches_end` up to this offset.
     end: Offset,
-    last: Option<LastBatch>,
+    last: Option<Fingerprint>,
+    /// The first saved batch of the last batch's leader epoch. Epoch 0 needs none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    first_of_epoch: Option<Fingerprint>,
     /// When the chain last had all records of the source. `None` means at the start of the manifest's point.
     complete_ms: Option<Timestamp>,
     /// The smallest `delete.retention.ms` since then.
     tombstones_ms: i64,
     has_transactions: bool,
     is_late: bool,
-}
-
-/// The fields by which a chain's last batch is recognised.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct LastBatch {
-    base_offset: Offset,
-    leader_epoch: LeaderEpoch,
-    crc: u32,
+    /// A whole copy was requested, and has not begun yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_unwanted: bool,
 }
 
 /// The state of the point that is being made.
@@ -105,6 +105,7 @@ struct Attempt {
     failing_since: Option<Timestamp>,
     /// Whether a request has failed in this round.
     has_failed: bool,
+    lacks_topic_id: bool,
 }
 
 /// The topic configs that say which records compaction may remove.
@@ -162,6 +163,7 @@ impl Partition {
             Some(chain) if !chain.is_ordered() => Some(ChainEnd::Replaced("its manifest has impossible offsets")),
             Some(chain) if start > chain.start && start >= chain.batches_end => None,
             Some(chain) if start < chain.start => Some(ChainEnd::Replaced("its log start offset has decreased")),
+            Some(chain) if chain.is_unwanted => Some(ChainEnd::Replaced("--copy-again has asked for it")),
             Some(_) if doubt.is_some() => doubt.map(ChainEnd::Replaced),
             Some(chain) => {
                 let before = chain.clone();
@@ -205,13 +207,21 @@ impl Partition {
         }
     }
 
-    /// Ends the chain of a compacted topic once a week, if it has grown. Call it after [`Self::on_end`].
-    pub fn renew(&mut self, cleanup: Cleanup) {
-        if let (Some(chain), Some((end, read_ms))) = (&self.chain, self.attempt.target) {
-            let is_old = self.attempt.new_chains == 0 && read_ms.saturating_sub(chain.began_ms) > COMPACTED_CHAIN_MS;
-            if cleanup.compacts && is_old && end > chain.end {
-                self.doubt("it is compacted, and its copy is a week old");
+    /// Ends the chains of a compacted topic once a week, if it has grown. Call it after [`Self::on_end`].
+    ///
+    /// They end together, because the partitions share chunks. One old chain would keep the others' old records.
+    pub fn renew(partitions: &mut [Self], cleanup: Cleanup) {
+        if cleanup.compacts && partitions.iter().any(Self::is_old_and_has_grown) {
+            for partition in partitions.iter_mut().filter(|partition| partition.attempt.new_chains == 0) {
+                partition.doubt("its topic is compacted, and the copy is a week old");
             }
+        }
+    }
+
+    /// Makes the next [`Self::on_log_start`] begin a new chain, even in a later process.
+    pub(crate) fn copy_again(&mut self) {
+        if let Some(chain) = &mut self.chain {
+            chain.is_unwanted = true;
         }
     }
 
@@ -220,8 +230,8 @@ impl Partition {
         let chain = self.chain.as_ref().filter(|_| self.stale.is_none())?;
         let (target, _) = self.attempt.target?;
         let last_fetched_epoch = chain.last.map_or(-1, |last| last.leader_epoch.max(-1));
-        if self.must_compare(leader_epoch) {
-            return Some(Fetch { offset: chain.batches_end - 1, last_fetched_epoch });
+        if let Some(offset) = self.offset_to_compare(leader_epoch) {
+            return Some(Fetch { offset, last_fetched_epoch });
         }
         (chain.end < target).then_some(Fetch { offset: chain.batches_end, last_fetched_epoch })
     }
@@ -237,19 +247,17 @@ impl Partition {
         records: &'a [u8],
         now: Timestamp,
     ) -> Result<Option<(Extent, &'a [u8])>, String> {
-        let must_compare = self.must_compare(leader_epoch);
+        let was_compared = self.step(leader_epoch) == Step::Done;
         let is_inherited = self.attempt.new_chains == 0;
-        let Some(chain) = &mut self.chain else { return Ok(None) };
         let all = walk(records)?;
         all.iter().try_for_each(Batch::check_crc)?;
-        let (known, new) = all.split_at(all.partition_point(|batch| batch.end() <= chain.batches_end));
-        if !must_compare && new.is_empty() || all.is_empty() {
+        if all.is_empty() || !self.compare(leader_epoch, &all) {
             return Ok(None);
         }
 
-        let is_same = |batch: &Batch<'_>| batch.end() == chain.batches_end && Some(LastBatch::of(batch)) == chain.last;
-        if must_compare && !known.last().is_some_and(is_same) {
-            self.doubt("its last saved batch has changed in the source");
+        let Some(chain) = &mut self.chain else { return Ok(None) };
+        let (known, new) = all.split_at(all.partition_point(|batch| batch.end() <= chain.batches_end));
+        if was_compared && new.is_empty() {
             return Ok(None);
         }
         let overlaps = new.first().map(Batch::first_offset).transpose()?.is_some_and(|it| it < chain.batches_end);
@@ -267,14 +275,11 @@ impl Partition {
             chain.on_gap(now);
             self.attempt.has_new_gap = true;
         }
-        self.confirmed_in = Some(leader_epoch);
-        self.attempt.empty_responses = 0;
-        self.attempt.throttled_responses = 0;
-        self.attempt.failing_since = None;
 
         let position = known.iter().map(Batch::size).sum();
         let extent = chain.append(index, new, self.attempt.target.map_or(now, |(_, read_ms)| read_ms));
         let check = chain.check_growth(&before, extent);
+        self.confirm(leader_epoch);
         if !self.passes(check) {
             return Ok(None);
         }
@@ -329,7 +334,7 @@ impl Partition {
     pub fn on_failure(&mut self, reason: &str, now: Timestamp) {
         self.attempt.has_failed = true;
         self.attempt.target = None;
-        self.confirmed_in = None;
+        self.comparison = None;
         if now.abs_diff(*self.attempt.failing_since.get_or_insert(now)) >= FAILURE_TIMEOUT_MS.unsigned_abs() {
             self.give_up(reason);
         }
@@ -338,7 +343,7 @@ impl Partition {
     /// Leaves the partition out of this point. The point repeats its last saved range.
     pub fn give_up(&mut self, reason: &str) {
         self.attempt.target = None;
-        self.confirmed_in = None;
+        self.comparison = None;
         self.stale.get_or_insert_with(|| reason.to_owned());
     }
 
@@ -351,7 +356,8 @@ impl Partition {
 
     /// Compares the last batch again. Without topic ids, nothing else shows that a topic was created again.
     pub fn compare_again(&mut self) {
-        self.confirmed_in = None;
+        self.attempt.lacks_topic_id = true;
+        self.comparison = None;
     }
 
     /// Whether the chain has all records below the end that was read last.
@@ -392,17 +398,18 @@ impl Partition {
         saved.into_iter().chain(self.chain.as_ref().map(|chain| (chain.id, chain.start..chain.batches_end)))
     }
 
-    fn must_compare(&self, leader_epoch: LeaderEpoch) -> bool {
-        self.confirmed_in != Some(leader_epoch) && self.chain.as_ref().is_some_and(|chain| chain.last.is_some())
+    fn is_old_and_has_grown(&self) -> bool {
+        let (Some(chain), Some((end, read_ms))) = (&self.chain, self.attempt.target) else { return false };
+        self.attempt.new_chains == 0 && read_ms.saturating_sub(chain.began_ms) > COMPACTED_CHAIN_MS && end > chain.end
     }
 
     /// The source has proven that it has no records from the fetch offset up to `target`.
     fn on_gap_at_end(&mut self, leader_epoch: LeaderEpoch, target: Offset, now: Timestamp) {
-        let must_compare = self.must_compare(leader_epoch);
+        if !self.compare(leader_epoch, &[]) {
+            return;
+        }
         let Some(chain) = &mut self.chain else { return };
-        if must_compare {
-            self.doubt("its last saved batch has changed in the source");
-        } else if chain.is_late_at(now) && self.attempt.new_chains == 0 {
+        if chain.is_late_at(now) && self.attempt.new_chains == 0 {
             self.doubt("compaction may have removed tombstones that were not saved");
         } else {
             let before = chain.clone();
@@ -419,7 +426,7 @@ impl Partition {
     fn doubt(&mut self, reason: &'static str) {
         self.attempt.doubt = Some(reason);
         self.attempt.target = None;
-        self.confirmed_in = None;
+        self.comparison = None;
     }
 
     /// A chain that has reached its target was complete when the target was read.
@@ -441,10 +448,12 @@ impl Chain {
             batches_end: start,
             end: start,
             last: None,
+            first_of_epoch: None,
             complete_ms: Some(now),
             tombstones_ms: cleanup.tombstones_ms,
             has_transactions: false,
             is_late: false,
+            is_unwanted: false,
         }
     }
 
@@ -474,17 +483,10 @@ impl Chain {
         if self.last.is_none() {
             self.complete_ms = Some(read_ms);
         }
-        self.last = Some(LastBatch::of(last));
+        self.remember(batches);
         self.batches_end = extent.end;
         self.end = self.end.max(extent.end);
         self.has_transactions |= batches.iter().any(|batch| batch.header().attributes.is_transactional());
         Some(extent)
-    }
-}
-
-impl LastBatch {
-    fn of(batch: &Batch<'_>) -> Self {
-        let header = batch.header();
-        Self { base_offset: header.base_offset, leader_epoch: header.leader_epoch, crc: header.crc }
     }
 }

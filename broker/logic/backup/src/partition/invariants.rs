@@ -4,7 +4,7 @@
 
 use milena_protocol::{BrokenInvariant, Offset, invariant};
 
-use super::{Chain, ChainEnd, Partition, Saved};
+use super::{Chain, ChainEnd, Partition, Saved, Step};
 use crate::chunk::Extent;
 
 impl Partition {
@@ -25,7 +25,7 @@ impl Partition {
         );
         invariant!(self.attempt.doubt.is_none(), "a point has {chain:?}, which is in doubt");
         invariant!(
-            self.confirmed_in.is_some() || chain.last.is_none(),
+            matches!(self.comparison, Some((_, Step::Done))) || chain.last.is_none(),
             "a point has {chain:?}, which was not compared"
         );
         invariant!(!self.attempt.has_new_gap, "a point ends at {}, which was read before a gap", saved.end);

@@ -29,6 +29,7 @@ struct SourceBatch {
     offsets: Range<Offset>,
     leader_epoch: LeaderEpoch,
     records: Vec<Record>,
+    written_ms: Timestamp,
     first_cleaned_ms: Option<Timestamp>,
 }
 
@@ -38,6 +39,8 @@ struct World {
     cleanup: Cleanup,
     /// All records of the present history, also the deleted ones.
     history: Vec<Record>,
+    /// The leader epoch of each record in `history`.
+    epochs: Vec<LeaderEpoch>,
     log: Vec<SourceBatch>,
     start: Offset,
     leader_epoch: LeaderEpoch,
@@ -72,7 +75,9 @@ impl World {
         };
         let records: Vec<Record> = offsets.clone().map(record).collect();
         self.history.extend(&records);
-        self.log.push(SourceBatch { offsets, leader_epoch: self.leader_epoch, records, first_cleaned_ms: None });
+        let (leader_epoch, written_ms) = (self.leader_epoch, self.now);
+        self.epochs.resize(self.history.len(), leader_epoch);
+        self.log.push(SourceBatch { offsets, leader_epoch, records, written_ms, first_cleaned_ms: None });
     }
 
     fn compact(&mut self) {
@@ -86,17 +91,36 @@ impl World {
     }
 
     fn elect_uncleanly(&mut self) {
+        self.truncate();
         self.leader_epoch += 1;
+        (0..self.random.random_range(0..6)).for_each(|_| self.append());
+    }
+
+    /// The cluster restarts from an older copy of its disks, and uses its later epochs again.
+    fn set_back(&mut self) {
+        self.truncate();
+        self.now += 1;
+        self.leader_epoch = self.epochs.last().map_or(1, |epoch| epoch + 1);
+        (0..self.random.random_range(0..6)).for_each(|_| self.append());
+    }
+
+    fn truncate(&mut self) {
         for _ in 0..self.random.random_range(1..4) {
             if let Some(batch) = self.log.pop_if(|it| it.offsets.start >= self.cleaned_end.max(self.start)) {
                 self.history.truncate(batch.offsets.start as usize);
             }
         }
-        (0..self.random.random_range(0..6)).for_each(|_| self.append());
+        self.epochs.truncate(self.history.len());
     }
 
-    /// Fetches until the partition is complete or waits. The source never reports a diverging epoch, so only the
-    /// comparison of batches protects the chain.
+    /// The response to OffsetForLeaderEpoch.
+    fn epoch_end(&self, epoch: LeaderEpoch) -> (LeaderEpoch, Offset) {
+        let earlier = &self.epochs[..self.epochs.partition_point(|it| *it <= epoch)];
+        (earlier.last().copied().unwrap_or(-1), earlier.len() as Offset)
+    }
+
+    /// Fetches until the partition is complete or waits. A fetch never reports a diverging epoch, so only the
+    /// comparison protects the chain.
     fn catch_up(&mut self, leader_epoch: LeaderEpoch) {
         while let Some(fetch) = self.partition.next_fetch(leader_epoch) {
             self.change_source();
@@ -104,6 +128,9 @@ impl World {
             let bytes: Vec<u8> = found.take(self.random.random_range(1..4)).flat_map(encode).collect();
             if leader_epoch != self.leader_epoch {
                 self.partition.on_failure("fenced", self.now);
+            } else if let Some(epoch) = self.partition.epoch_to_look_up(leader_epoch) {
+                let found = self.epoch_end(epoch);
+                self.partition.on_epoch_end(leader_epoch, Some(found));
             } else if !(self.start..=self.end()).contains(&fetch.offset) {
                 self.partition.on_divergence();
             } else if self.random.random_ratio(1, 20) {
@@ -190,7 +217,8 @@ fn encode(batch: &SourceBatch) -> Vec<u8> {
     for record in &batch.records {
         let value = record.value.map(u32::to_be_bytes);
         let delta = (record.offset - batch.offsets.start) as i32;
-        builder.append_with_offset_delta(delta, 0, Some(&[record.key]), value.as_ref().map(|it| &it[..]), []);
+        let value = value.as_ref().map(|it| &it[..]);
+        builder.append_with_offset_delta(delta, batch.written_ms, Some(&[record.key]), value, []);
     }
     let mut bytes = builder.build().unwrap();
     let header = milena_protocol::BatchHeader::parse(&bytes).unwrap();
@@ -211,6 +239,7 @@ fn world(seed: u64, compacts: bool) -> World {
         now: 0,
         cleanup: Cleanup { compacts, tombstones_ms: TOMBSTONES_MS },
         history: Vec::new(),
+        epochs: Vec::new(),
         log: Vec::new(),
         start: 0,
         leader_epoch: 0,
@@ -227,8 +256,12 @@ fn every_point_restores_the_sources_records_at_that_point() {
         let mut world = world(seed, seed % 2 == 0);
         let mut previous_ms = 0;
         for _ in 0..10 {
+            let is_set_back = world.random.random_ratio(1, 8);
+            if is_set_back {
+                world.set_back();
+            }
             (0..world.random.random_range(0..30)).for_each(|_| world.change_source());
-            if world.random.random_ratio(1, 4) {
+            if is_set_back || world.random.random_ratio(1, 4) {
                 world.partition = unpack(&pack(&world.partition)).unwrap();
             }
             world.partition.begin_point(previous_ms);
@@ -249,6 +282,93 @@ fn every_point_restores_the_sources_records_at_that_point() {
         }
     }
     assert!(compared > 1_500, "only {compared} points were compared");
+}
+
+/// A batch with two offsets, of which the first `count` have a record.
+fn batch(base_offset: Offset, leader_epoch: LeaderEpoch, count: i64, written_ms: Timestamp) -> SourceBatch {
+    let records = (base_offset..base_offset + count).map(|offset| Record { offset, key: 0, value: Some(0) }).collect();
+    SourceBatch { offsets: base_offset..base_offset + 2, leader_epoch, records, written_ms, first_cleaned_ms: None }
+}
+
+/// Saves two batches of `epoch` with the offsets 0 to 3 and the timestamp 10. Returns whether a new process continues
+/// that chain, if the source has these batches, and a new one after them.
+fn continues(
+    epoch: LeaderEpoch,
+    has_topic_id: bool,
+    mut source: Vec<SourceBatch>,
+    epoch_end: Option<(LeaderEpoch, Offset)>,
+) -> bool {
+    const LEADER_EPOCH: LeaderEpoch = 9;
+    let World { mut partition, cleanup, .. } = world(0, true);
+    partition.on_log_start(0, cleanup, 0, 1);
+    partition.on_end(4, 0);
+    let saved = [0, 2].map(|offset| encode(&batch(offset, epoch, 2, 10))).concat();
+    partition.on_records(0, LEADER_EPOCH, &saved, 0).unwrap();
+    partition.finish_point(cleanup);
+
+    let mut partition: Partition = unpack(&pack(&partition)).unwrap();
+    partition.begin_point(0);
+    if !has_topic_id {
+        partition.compare_again();
+    }
+    partition.on_log_start(0, cleanup, 0, 2);
+    partition.on_end(6, 0);
+    source.push(batch(4, LEADER_EPOCH, 2, 20));
+    while let Some(fetch) = partition.next_fetch(LEADER_EPOCH) {
+        if partition.epoch_to_look_up(LEADER_EPOCH).is_some() {
+            partition.on_epoch_end(LEADER_EPOCH, epoch_end);
+        } else {
+            let bytes: Vec<u8> = source.iter().filter(|it| it.offsets.end > fetch.offset).flat_map(encode).collect();
+            partition.on_records(0, LEADER_EPOCH, &bytes, 0).unwrap();
+        }
+    }
+    partition.is_caught_up(LEADER_EPOCH)
+}
+
+#[test]
+fn a_chain_outlives_the_compaction_of_its_last_batch_only_with_a_proof() {
+    let first = || vec![batch(0, 3, 2, 10)];
+    for (case, epoch, has_topic_id, source, epoch_end, expected) in [
+        ("unchanged", 3, false, vec![batch(2, 3, 2, 10)], None, true),
+        ("partly compacted", 3, true, vec![batch(2, 3, 1, 10)], None, true),
+        ("only its header is left", 3, true, vec![batch(2, 3, 0, 10)], None, true),
+        ("partly compacted, without a topic id", 3, false, vec![batch(2, 3, 1, 10)], None, false),
+        ("other records", 3, true, vec![batch(2, 3, 2, 9)], Some((3, 4)), false),
+        ("a later batch", 3, true, vec![batch(2, 3, 1, 11)], Some((3, 4)), false),
+        ("a batch of another epoch", 3, true, vec![batch(2, 4, 1, 10)], Some((3, 4)), false),
+        ("removed", 3, true, first(), Some((3, 4)), true),
+        ("removed, and the epoch's first is compacted", 3, true, vec![batch(0, 3, 1, 10)], Some((3, 4)), true),
+        ("removed in epoch 0", 0, true, vec![], Some((0, 4)), true),
+        ("removed, without a topic id", 3, false, first(), Some((3, 4)), false),
+        ("removed, without an epoch", -1, true, vec![], Some((-1, 4)), false),
+        ("removed, and epochs prove nothing", 3, true, first(), None, false),
+        ("the epoch ends one offset early", 3, true, first(), Some((3, 3)), false),
+        ("the source lacks the epoch", 3, true, first(), Some((2, 4)), false),
+        ("the epoch's first is removed too", 3, true, vec![], Some((3, 4)), false),
+        ("the epoch was used again", 3, true, vec![batch(0, 3, 1, 11)], Some((3, 4)), false),
+    ] {
+        assert_eq!(continues(epoch, has_topic_id, source, epoch_end), expected, "{case}");
+    }
+}
+
+#[test]
+fn the_weekly_copy_includes_the_partitions_that_have_not_grown() {
+    let week = COMPACTED_CHAIN_MS + 1;
+    for (compacts, now, end, expected) in
+        [(true, week, 1, true), (true, week, 0, false), (true, 5, 1, false), (false, week, 1, false)]
+    {
+        let cleanup = Cleanup { compacts, tombstones_ms: TOMBSTONES_MS };
+        let mut partitions = [end, 0].map(|end| {
+            let mut partition = Partition::default();
+            partition.on_log_start(0, cleanup, 0, 1);
+            partition.begin_point(0);
+            partition.on_end(end, now);
+            partition
+        });
+        Partition::renew(&mut partitions, cleanup);
+        let are_replaced = partitions.map(|mut it| it.on_log_start(0, cleanup, now, 2).is_some());
+        assert_eq!(are_replaced, [expected; 2], "{compacts}, {now}, {end}");
+    }
 }
 
 #[test]
