@@ -361,9 +361,23 @@ pub async fn commit(client: &mut Client, id: &str, offsets: &BTreeMap<TopicParti
 
 /// Like [`commit`], with the metadata of each offset.
 pub async fn commit_with_metadata(client: &mut Client, id: &str, commits: &Commits) -> Result<(), Error> {
+    commit_each(client, id, commits).await?.into_iter().try_for_each(|(_, outcome)| outcome)
+}
+
+/// Like [`commit_with_metadata`], with the outcome of each partition. A coordinator may accept some and refuse others.
+pub async fn commit_each(
+    client: &mut Client,
+    id: &str,
+    commits: &Commits,
+) -> Result<Vec<(TopicPartition, Outcome)>, Error> {
     let coordinator = client.coordinator(Coordinated::Group, id).await?;
     let commits = commits.iter().map(|(partition, (committed, metadata))| (partition, (*committed, metadata.as_str())));
-    check_commit(&client.call(To::Node(coordinator), |_| commit_request(id, commits)).await?)
+    let response = client.call(To::Node(coordinator), |_| commit_request(id, commits)).await?;
+    let outcomes = response.topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter();
+        partitions.map(|it| (TopicPartition::new(&topic.name, it.partition_index), check(it.error_code, None)))
+    });
+    Ok(outcomes.collect())
 }
 
 /// Deletes committed offsets.
