@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::chunk::{Chunk, Extent};
 use crate::index::IndexRef;
 use crate::partition::{Cleanup, Partition};
+use crate::settings::{Quota, Users};
 
 /// Kafka's default for `delete.retention.ms`.
 const TOMBSTONE_RETENTION_MS: i64 = 86_400_000;
@@ -22,6 +23,12 @@ pub struct Manifest {
     pub schemas_topic: String,
     /// `None` if the source has no authorizer, or does not show its ACLs to the backup.
     pub acls: Option<Vec<Acl>>,
+    /// Sorted. `None` if the source does not show its quotas to the backup.
+    #[serde(default)]
+    pub quotas: Option<Vec<Quota>>,
+    /// The SCRAM users, without their credentials. `None` if the source does not show them to the backup.
+    #[serde(default)]
+    pub users: Option<Users>,
     /// The offsets that the source deleted before they were saved, since the previous point.
     pub losses: Vec<Loss>,
     /// Oldest first.
