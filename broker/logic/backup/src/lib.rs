@@ -15,4 +15,5 @@ pub mod manifest;
 pub mod object;
 pub mod partition;
 pub mod restore;
+pub mod settings;
 pub mod streams;
