@@ -1,8 +1,11 @@
 //! A backup's objects in the store: requests with retries, and the checks of what is read.
 
+#[cfg(test)]
+mod tests;
+mod turns;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +20,7 @@ use tokio::time::sleep;
 
 use crate::error::Error;
 use crate::output::{Progress, some};
+use turns::Turns;
 
 /// The pauses between the attempts of a request. The clients of buckets also retry by themselves.
 const PAUSES: [Duration; 3] = [Duration::from_millis(100), Duration::from_secs(1), Duration::from_secs(3)];
@@ -43,9 +47,8 @@ struct Shared {
     store: Arc<dyn Store>,
     root: String,
     description: String,
-    /// Whether a request has timed out. On a slow link, concurrent chunks would all time out, so they then take turns.
-    is_slow: AtomicBool,
-    turn: tokio::sync::Mutex<()>,
+    is_bucket: bool,
+    turns: Turns,
 }
 
 impl Repository {
@@ -54,7 +57,8 @@ impl Repository {
         let store = milena_object_store::open(&location)
             .map_err(|error| Error::refused(format_args!("The store {description} cannot be used: {error}")))?;
         let root = format!("{prefix}backup/");
-        Ok(Self(Arc::new(Shared { store, root, description, is_slow: false.into(), turn: ().into() })))
+        let is_bucket = !matches!(location, Location::Directory(_));
+        Ok(Self(Arc::new(Shared { store, root, description, is_bucket, turns: Turns::new() })))
     }
 
     pub(crate) fn description(&self) -> &str {
@@ -180,7 +184,17 @@ impl Repository {
     pub(crate) async fn put(&self, kind: Kind, name: Name, bytes: Bytes) -> Result<(), Error> {
         let path = kind.path(name);
         let request = || self.0.store.put_whole(format!("{}{path}", self.0.root), bytes.clone());
-        self.retried(kind, request).await.map_err(|error| self.failure("write", &path, &error))
+        let Err(error) = self.retried(kind, request).await else { return Ok(()) };
+
+        // After a lost response, a bucket's client repeats the request. Google takes that for an overwrite, which needs
+        // the permission to delete. A directory may show an object whose sync has failed.
+        if error.kind == Failure::Denied
+            && self.0.is_bucket
+            && self.get(kind, name, bytes.len() as u64 + 1).await.is_ok_and(|stored| stored == bytes)
+        {
+            return Ok(());
+        }
+        Err(self.failure("write", &path, &error))
     }
 
     /// Removes objects by their paths, in this order.
@@ -221,28 +235,30 @@ impl Repository {
 
     async fn retried<T>(&self, kind: Kind, request: impl Fn() -> StoreFuture<T>) -> Result<T, StoreError> {
         let mut pauses = PAUSES.into_iter();
+        let mut has_timed_out = false;
         loop {
-            let takes_turns = kind == Kind::Chunk && self.0.is_slow.load(Ordering::Relaxed);
-            let turn = if takes_turns { Some(self.0.turn.lock().await) } else { None };
+            let turn = if kind == Kind::Chunk { Some(self.0.turns.take(has_timed_out).await) } else { None };
             let error = match request().await {
-                Ok(value) => return Ok(value),
+                Ok(value) => {
+                    if let Some(turn) = turn {
+                        turn.on_success();
+                    }
+                    return Ok(value);
+                }
                 Err(error) => error,
             };
             drop(turn);
 
             match (error.kind, pauses.next()) {
-                (Failure::NoResponse | Failure::Other, Some(pause)) => {
-                    self.0.is_slow.fetch_or(error.kind == Failure::NoResponse, Ordering::Relaxed);
+                (Failure::NoResponse, Some(pause)) => {
+                    has_timed_out = true;
+                    self.0.turns.on_timeout();
                     sleep(pause).await;
                 }
+                (Failure::Other, Some(pause)) => sleep(pause).await,
                 _ => return Err(error),
             }
         }
-    }
-
-    /// Lets chunks run concurrently again, after an outage that has looked like a slow link.
-    pub(crate) fn forget_timeouts(&self) {
-        self.0.is_slow.store(false, Ordering::Relaxed);
     }
 
     fn failure(&self, action: &str, path: &str, error: &StoreError) -> Error {
