@@ -301,6 +301,10 @@ fn lines_have_old_and_new_values_and_no_secret() {
             "IncrementalAlterConfigs topic t failed INVALID_CONFIG {} {ssl.key.password=[hidden]}",
         ),
         (
+            "configs --alter --topic t --add-config retention.ms=pencil",
+            "IncrementalAlterConfigs topic t failed INVALID_CONFIG {} {retention.ms=[hidden]}",
+        ),
+        (
             "features disable --feature streams.version",
             "UpdateFeatures feature streams.version success {level=1} {level=0}",
         ),
@@ -409,6 +413,25 @@ fn a_flood_hides_no_change_and_is_counted_at_shutdown() {
     assert_eq!(counts, [json!(["OffsetCommit", "other", 44]), json!(["DeleteTopics", null, 4000])]);
 }
 
+/// Of eleven requests, six had lines, so the log did not tell how many records were gone.
+#[test]
+fn the_line_of_omitted_deletions_has_the_final_offsets() {
+    let mut cluster = Audited::start(1);
+    let client = &mut cluster.connect();
+    client.create_topic("t", 2, &[]);
+    for index in [0; 11].into_iter().chain([1, 0]) {
+        let offset = client.append_to("t", index, b"a") + 1;
+        let partition = DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset);
+        let topic = DeleteRecordsTopic::default().with_name(topic_name("t")).with_partitions(vec![partition]);
+        call(client, 2, &DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000));
+    }
+    assert_eq!(summary(cluster.take().last().unwrap()), "User:ANONYMOUS DeleteRecords topic t success {t-0=5} {t-0=6}");
+
+    cluster.nodes.stop(1);
+    let lines: Vec<_> = cluster.take().iter().map(|line| json!([line["omitted"], line["old"], line["new"]])).collect();
+    assert_eq!(lines, [json!([7, {"t-0": 6, "t-1": 0}, {"t-0": 12, "t-1": 1}])]);
+}
+
 #[test]
 fn only_its_own_level_turns_the_log_off_and_that_is_written() {
     let mut cluster = Audited::start(1);
@@ -416,10 +439,12 @@ fn only_its_own_level_turns_the_log_off_and_that_is_written() {
     let level = |options: &str| format!("configs --alter --broker-logger 1 {options}");
     let line = |values: &str| format!("IncrementalAlterConfigs broker-logger 1 success {values}");
     // A config that was meant for the broker showed its password.
-    for (key, values) in
-        [("ssl.key.password", "{} {ssl.key.password=[hidden]}"), ("root", "{root=INFO} {root=[hidden]}")]
-    {
-        let request = config_change(ConfigResourceType::BrokerLogger, "1", key, Some("pencil"));
+    for (key, value, values) in [
+        ("ssl.key.password", "pencil", "{} {ssl.key.password=[hidden]}"),
+        ("root", "pencil", "{root=INFO} {root=[hidden]}"),
+        ("milena.audit", "OFF", "{milena.audit=INFO} {milena.audit=OFF}"),
+    ] {
+        let request = config_change(ConfigResourceType::BrokerLogger, "1", key, Some(value));
         let refused = format!("IncrementalAlterConfigs broker-logger 1 failed INVALID_CONFIG {values}");
         cluster.check_request(1, &request, &refused);
     }

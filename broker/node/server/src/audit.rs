@@ -95,8 +95,8 @@ impl AuditLog {
     pub(crate) fn end_window(&self) {
         let limits = std::mem::take(&mut *self.limits.lock());
         if logging::levels().has_audit_log() {
-            for (key, actor, count) in limits.into_omitted() {
-                emit(&line::of_omitted(&self.head(&actor, &key), count));
+            for (key, count) in limits.into_omitted() {
+                line::of_omitted(&self.head(&count.actor, &key), count.omitted, count.fields, &mut emit);
             }
         }
     }
@@ -172,6 +172,14 @@ impl Audit {
     ) {
         let key = self.key(resource, outcome);
         if self.log.limits.lock().admit(&key, &self.actor) {
+            self.emit(&key, resource, &mut fields.into_iter());
+        }
+    }
+
+    /// As [`Self::write_repeated`], for a change that cannot be undone. The line of the omitted successes has their values.
+    fn write_merged(&self, resource: Resource<'_>, outcome: Outcome, fields: Vec<Field>) {
+        let key = self.key(resource, outcome);
+        if self.log.limits.lock().admit_or_merge(&key, &self.actor, &fields) {
             self.emit(&key, resource, &mut fields.into_iter());
         }
     }

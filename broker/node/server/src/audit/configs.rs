@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
+use milena_metadata::config_def::Validator;
 use milena_metadata::image::{ConfigMap, ConfigResource, ConfigResourceType, MetadataImage};
 use milena_metadata::{client_metrics_config, group_config, topic_config};
 
@@ -14,6 +15,7 @@ use super::{Audit, Audited, CLUSTER, Codes, Field, Outcome, Resource};
 pub(super) const LOGGERS: &str = "broker-logger";
 /// Stands for a value that may be a secret.
 pub(super) const HIDDEN: &str = "[hidden]";
+const LEVELS: [&str; 8] = ["ALL", "TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL", "OFF"];
 
 /// A config with its old and its new value. The value of a sensitive or unknown key is hidden.
 pub(super) fn field(kind: ConfigResourceType, key: &str, old: Option<&str>, new: Option<&str>) -> Field {
@@ -36,14 +38,43 @@ pub(super) fn field(kind: ConfigResourceType, key: &str, old: Option<&str>, new:
     Field::changed(if is_harmless || looks_like_a_key { key } else { HIDDEN }, old, new)
 }
 
-/// A logger with its old and its new level. A refused change may be a config that was meant for the broker.
-fn logger_field(audit: &Audit, outcome: Outcome, logger: &str, new: Option<&str>) -> Field {
-    if outcome == Outcome::SUCCESS {
-        Field::changed(logger, audit.levels.name_of(logger), new)
-    } else if audit.levels.has_logger(logger) {
-        Field::changed(logger, audit.levels.name_of(logger), new.and(Some(HIDDEN)))
+/// The value of a request, as far as a line may have it. No check has accepted a refused value, so it may be a secret
+/// under the wrong key, or several configs with the wrong separator. Only a number, a boolean or a known word is shown
+/// then, and for a logger only the name of a level.
+pub(super) fn requested<'a>(
+    kind: ConfigResourceType,
+    outcome: Outcome,
+    key: &str,
+    value: Option<&'a str>,
+) -> Option<&'a str> {
+    let value = value?;
+    let is_among =
+        |words: &[&str]| value.split(',').all(|part| words.iter().any(|word| word.eq_ignore_ascii_case(part.trim())));
+    let is_shown = if kind == ConfigResourceType::BrokerLogger {
+        is_among(&LEVELS)
     } else {
-        field(ConfigResourceType::BrokerLogger, logger, None, new)
+        outcome == Outcome::SUCCESS
+            || value.trim().parse::<f64>().is_ok()
+            || is_among(&["true", "false"])
+            || is_among(words_of(kind, key))
+    };
+    Some(if is_shown { value } else { HIDDEN })
+}
+
+/// The words from which the value of a topic's or a group's key is chosen.
+fn words_of(kind: ConfigResourceType, key: &str) -> &'static [&'static str] {
+    let validator = match kind {
+        ConfigResourceType::Topic => topic_config::definition(key).map(|it| it.validator),
+        ConfigResourceType::Group => {
+            group_config::definitions().find(|(it, _)| it.name == key).map(|(it, _)| it.validator)
+        }
+        ConfigResourceType::Broker | ConfigResourceType::BrokerLogger | ConfigResourceType::ClientMetrics => None,
+    };
+    match validator {
+        Some(
+            Validator::OneOf(words) | Validator::OneOfIgnoringCase(words) | Validator::List { allowed: words, .. },
+        ) => words,
+        _ => &[],
     }
 }
 
@@ -80,7 +111,8 @@ impl Audited for IncrementalAlterConfigsRequest {
             let [old, now] = [&audit.before, &after].map(|image| stored(image, kind, name));
 
             let fields = wanted.configs.iter().map(|config| {
-                let (key, value) = (config.name.as_str(), config.value.as_deref().unwrap_or_default());
+                let key = config.name.as_str();
+                let value = requested(kind, outcome, key, config.value.as_deref()).unwrap_or_default();
                 let new = match config.config_operation {
                     0 => Some(value.to_owned()),
                     1 => None,
@@ -88,9 +120,12 @@ impl Audited for IncrementalAlterConfigsRequest {
                     2 => Some(format!("append {value}")),
                     _ => Some(format!("subtract {value}")),
                 };
+                let new = new.as_deref();
                 match kind {
-                    ConfigResourceType::BrokerLogger => logger_field(audit, outcome, key, new.as_deref()),
-                    _ => field(kind, key, old.get(key).map(|old| &**old), new.as_deref()),
+                    ConfigResourceType::BrokerLogger if outcome == Outcome::SUCCESS || audit.levels.has_logger(key) => {
+                        Field::changed(key, audit.levels.name_of(key), new)
+                    }
+                    _ => field(kind, key, old.get(key).map(|old| &**old), new),
                 }
             });
             audit.write(resource(kind, name), outcome, fields);
@@ -112,10 +147,11 @@ impl Audited for AlterConfigsRequest {
             let Some(kind) = ConfigResourceType::from_id(wanted.resource_type) else { continue };
             let name = &wanted.resource_name;
             let old = stored(&audit.before, kind, name);
-            let set = wanted
-                .configs
-                .iter()
-                .map(|it| field(kind, &it.name, old.get(&*it.name).map(|old| &**old), it.value.as_deref()));
+            let outcome = audit.outcome(codes.get(&(wanted.resource_type, name)));
+            let set = wanted.configs.iter().map(|it| {
+                let new = requested(kind, outcome, &it.name, it.value.as_deref());
+                field(kind, &it.name, old.get(&*it.name).map(|old| &**old), new)
+            });
 
             // The request removes the keys that it does not name, except those that Milena has set.
             let named: BTreeSet<&str> = wanted.configs.iter().map(|it| it.name.as_str()).collect();
@@ -123,7 +159,7 @@ impl Audited for AlterConfigsRequest {
             let stays = |key: &str| named.contains(key) || audit.before.outlasts_alter_configs(&changed, key);
             let removed = old.iter().filter(|(key, _)| !stays(key));
             let fields = set.chain(removed.map(|(key, old)| field(kind, key, Some(old), None)));
-            audit.write(resource(kind, name), audit.outcome(codes.get(&(wanted.resource_type, name))), fields);
+            audit.write(resource(kind, name), outcome, fields);
         }
     }
 }
@@ -152,5 +188,25 @@ mod tests {
             assert_eq!(field(kind, key, Some(value), Some(value)), Field::changed(key, shown, shown));
         }
         assert_eq!(field(Broker, "MIIEvQ+A", None, Some("")), Field::added(HIDDEN, HIDDEN));
+    }
+
+    #[test]
+    fn a_refused_value_is_shown_only_if_it_is_no_free_text() {
+        for (kind, key, value, is_shown) in [
+            (Topic, "retention.ms", "-2", true),
+            (Topic, "retention.ms", "1 ssl.key.password=pencil", false),
+            (Topic, "preallocate", "TRUE", true),
+            (Topic, "cleanup.policy", "compact, delete", true),
+            (Topic, "cleanup.policy", "compact,pencil", false),
+            (Topic, "compression.type", "zstd", true),
+            (Broker, "listener.name.a.ssl.keystore.location", "/a;ssl.key.password=pencil", false),
+            (BrokerLogger, "milena.audit", "OFF", true),
+            (BrokerLogger, "root", "pencil", false),
+            (BrokerLogger, "root", "1234", false),
+        ] {
+            let shown = if is_shown { value } else { HIDDEN };
+            assert_eq!(requested(kind, Outcome::FAILED, key, Some(value)), Some(shown), "{key}");
+        }
+        assert_eq!(requested(Broker, Outcome::SUCCESS, "ssl.keystore.location", Some("/a")), Some("/a"));
     }
 }

@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Actor, Outcome, Verdict};
+use super::line::Merged;
+use super::{Actor, Field, Outcome, Verdict};
 
 /// Maximum lines for one key.
 const LINES_MAX: u64 = 5;
@@ -16,6 +17,8 @@ const FIRST_LINES_MAX: u64 = 100;
 const REFUSED_KEYS_MAX: usize = 1000;
 /// Maximum keys in each table.
 const KEYS_MAX: usize = 10_000;
+/// With this many values of omitted lines, further lines with values are written.
+const MERGED_MAX: usize = 100_000;
 
 /// Lines with the same key are limited together. The texts are JSON strings of a limited size.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,12 +38,15 @@ impl Key {
     }
 }
 
+/// The lines of one key.
 #[derive(Debug)]
-struct Count {
+pub(super) struct Count {
     written: u64,
-    omitted: u64,
+    pub(super) omitted: u64,
     /// The sender of the last request.
-    actor: Actor,
+    pub(super) actor: Actor,
+    /// The values of the lines that [`Limits::admit_or_merge`] has omitted.
+    pub(super) fields: Merged,
 }
 
 /// The counts of one window.
@@ -52,6 +58,8 @@ pub(super) struct Limits {
     refusals: BTreeMap<Key, Count>,
     /// The number of resources that each principal has in `refusals`.
     refused_keys: BTreeMap<(Arc<str>, Verdict), usize>,
+    /// The number of fields in all counts.
+    merged: usize,
 }
 
 impl Limits {
@@ -66,11 +74,11 @@ impl Limits {
         let principal = (Arc::clone(&key.principal), key.outcome.verdict);
         if self.refused_keys.get(&principal).is_some_and(|keys| *keys >= REFUSED_KEYS_MAX) {
             let others = Key { resource: "null".to_owned(), is_first_of_connection: false, ..key.clone() };
-            let count = table.entry(others).or_insert(Count { written: LINES_MAX, omitted: 0, actor: actor.clone() });
+            let count = table.entry(others).or_insert(Count::new(LINES_MAX, actor));
             return count.add(actor, LINES_MAX);
         }
         if table.len() < KEYS_MAX {
-            table.insert(key.clone(), Count { written: 1, omitted: 0, actor: actor.clone() });
+            table.insert(key.clone(), Count::new(1, actor));
             if is_refusal {
                 *self.refused_keys.entry(principal).or_default() += 1;
             }
@@ -78,19 +86,38 @@ impl Limits {
         true
     }
 
+    /// As [`Self::admit`], and keeps the values of an omitted success.
+    pub(super) fn admit_or_merge(&mut self, key: &Key, actor: &Actor, fields: &[Field]) -> bool {
+        let is_full = key.outcome == Outcome::SUCCESS && self.merged >= MERGED_MAX;
+        if is_full || self.admit(key, actor) {
+            return true;
+        }
+        if let Some(count) = self.changes.get_mut(key) {
+            let before = count.fields.count();
+            for field in fields {
+                count.fields.add(field.clone());
+            }
+            self.merged += count.fields.count() - before;
+        }
+        false
+    }
+
     /// Whether [`Self::admit`] would write this change.
     pub(super) fn would_admit(&self, key: &Key) -> bool {
         self.changes.get(key).is_none_or(|count| count.written < key.lines_max())
     }
 
-    /// Each key with omitted lines, the sender of the last one, and their number.
-    pub(super) fn into_omitted(self) -> impl Iterator<Item = (Key, Actor, u64)> {
-        let all = self.changes.into_iter().chain(self.refusals);
-        all.filter(|(_, count)| count.omitted > 0).map(|(key, count)| (key, count.actor, count.omitted))
+    /// Each key with omitted lines.
+    pub(super) fn into_omitted(self) -> impl Iterator<Item = (Key, Count)> {
+        self.changes.into_iter().chain(self.refusals).filter(|(_, count)| count.omitted > 0)
     }
 }
 
 impl Count {
+    fn new(written: u64, actor: &Actor) -> Self {
+        Self { written, omitted: 0, actor: actor.clone(), fields: Merged::default() }
+    }
+
     fn add(&mut self, actor: &Actor, lines_max: u64) -> bool {
         if self.written < lines_max {
             self.written += 1;
@@ -117,7 +144,7 @@ mod tests {
     }
 
     fn omitted(limits: Limits) -> Vec<(String, u64)> {
-        limits.into_omitted().map(|(key, _, count)| (key.resource, count)).collect()
+        limits.into_omitted().map(|(key, count)| (key.resource, count.omitted)).collect()
     }
 
     #[test]
@@ -143,6 +170,17 @@ mod tests {
         let others = [key("bob", 7, denied), key("ann", 29_999, Outcome::FAILED), key("ann", 29_999, Outcome::SUCCESS)];
         assert_eq!(written(&mut limits, others), 3);
         assert_eq!(omitted(limits), [("null".to_owned(), 29_000)]);
+    }
+
+    #[test]
+    fn a_line_whose_values_find_no_room_is_written() {
+        let (mut limits, actor) = (Limits::default(), Actor::new("", None, ""));
+        let repeated = key("ann", 1, Outcome::SUCCESS);
+        assert_eq!(written(&mut limits, vec![repeated.clone(); 5]), 5);
+        let fields: Vec<Field> = (0..MERGED_MAX).map(|index| Field::added(&index.to_string(), 1)).collect();
+        assert!(!limits.admit_or_merge(&repeated, &actor, &fields));
+        assert!(limits.admit_or_merge(&repeated, &actor, &[Field::added("other", 1)]));
+        assert_eq!(omitted(limits), [("1".to_owned(), 1)]);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Formats the lines of the audit log. A line has only printable ASCII, and at most [`LINE_BYTES_MAX`] bytes.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -63,6 +64,23 @@ impl Field {
     }
 }
 
+/// The fields of several changes as one: each key has its first old value, and its last new one.
+#[derive(Debug, Default)]
+pub(super) struct Merged(BTreeMap<String, Field>);
+
+impl Merged {
+    pub(super) fn add(&mut self, field: Field) {
+        match self.0.get_mut(&field.key) {
+            Some(known) => known.new = field.new,
+            None => _ = self.0.insert(field.key.clone(), field),
+        }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.0.len()
+    }
+}
+
 /// The members that every line has.
 pub(super) struct Head<'a> {
     pub(super) now: i64,
@@ -98,6 +116,21 @@ impl Head<'_> {
 /// Without a success there is only one line, which then has `"truncated":true`. A repeated key is left out, so that the
 /// size of the lines depends on what has changed, and not on the request.
 pub(super) fn of_change(head: &Head<'_>, fields: &mut dyn Iterator<Item = Field>, emit: &mut dyn FnMut(&str)) {
+    of_fields(head, fields, "", emit);
+}
+
+/// Emits the line that stands for `count` omitted ones. If their fields need several lines, the last has the count.
+pub(super) fn of_omitted(head: &Head<'_>, count: u64, fields: Merged, emit: &mut dyn FnMut(&str)) {
+    let omitted = format!(",\"omitted\":{count}");
+    if fields.0.is_empty() {
+        emit(&head.line(format_args!("{omitted}")));
+    } else {
+        of_fields(head, &mut fields.0.into_values(), &omitted, emit);
+    }
+}
+
+/// `last` has further members for the last line, each after a comma.
+fn of_fields(head: &Head<'_>, fields: &mut dyn Iterator<Item = Field>, last: &str, emit: &mut dyn FnMut(&str)) {
     let line = |old: &str, new: &str, flag: &str| {
         let [old, new] = [old, new].map(|members| members.trim_start_matches(','));
         head.line(format_args!(",\"old\":{{{old}}},\"new\":{{{new}}}{flag}"))
@@ -116,12 +149,7 @@ pub(super) fn of_change(head: &Head<'_>, fields: &mut dyn Iterator<Item = Field>
         old += &old_member;
         new += &new_member;
     }
-    emit(&line(&old, &new, ""));
-}
-
-/// The line that stands for `count` omitted ones.
-pub(super) fn of_omitted(head: &Head<'_>, count: u64) -> String {
-    head.line(format_args!(",\"omitted\":{count}"))
+    emit(&line(&old, &new, last));
 }
 
 fn member(key: &str, value: &Value) -> String {

@@ -58,10 +58,10 @@ impl Audited for CreateTopicsRequest {
             let numbers =
                 [("partitions", topic.num_partitions), ("replication_factor", topic.replication_factor.into())];
             let numbers = numbers.into_iter().filter(|(_, number)| *number != -1);
-            let configs = topic
-                .configs
-                .iter()
-                .map(|it| configs::field(ConfigResourceType::Topic, &it.name, None, it.value.as_deref()));
+            let configs = topic.configs.iter().map(|it| {
+                let new = configs::requested(ConfigResourceType::Topic, outcome, &it.name, it.value.as_deref());
+                configs::field(ConfigResourceType::Topic, &it.name, None, new)
+            });
             audit.write(resource, outcome, numbers.map(|(key, number)| Field::added(key, number)).chain(configs));
         }
     }
@@ -163,7 +163,7 @@ impl Audited for DeleteRecordsRequest {
                     let partition = partition_name(&topic.name, index);
                     Field::changed(&partition, audit.old_offset(&topic.name, &partition), start)
                 });
-                audit.write_repeated((TOPIC, &topic.name), outcome, fields);
+                audit.write_merged((TOPIC, &topic.name), outcome, fields.collect());
             }
         }
     }
