@@ -49,7 +49,7 @@ async fn a_hold_needs_its_permission_and_is_rate_limited() {
 
     allow("Describe");
     assert_eq!(acquire(&mut admin(&nodes)).await.unwrap_err(), NotHeld::Denied);
-    for request in [Request::Acquire, Request::Release { token: 0 }] {
+    for request in [Request::Acquire, Request::Release { token: 0 }, Request::Watch, Request::Changes { token: 0 }] {
         assert_eq!(call(&nodes, &request.encode()), (ResponseError::TransactionalIdAuthorizationFailed.code(), None));
     }
     allow("Write");
@@ -64,7 +64,7 @@ async fn a_hold_needs_its_permission_and_is_rate_limited() {
         };
         match held.await {
             Ok(()) => break,
-            Err(NotHeld::Interrupted(_)) if attempt < ATTEMPTS => nodes.restart(1),
+            Err(NotHeld::Expired(_) | NotHeld::Interrupted(_)) if attempt < ATTEMPTS => nodes.restart(1),
             Err(error) => panic!("{error}"),
         }
     }

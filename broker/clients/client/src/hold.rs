@@ -2,6 +2,9 @@
 //!
 //! Between [`acquire`] and [`Hold::release`], read the group offsets without `require_stable`, and the end offsets
 //! with `read_uncommitted`. Look the leaders and coordinators up after [`acquire`], with the same client.
+//!
+//! Reading all groups may take longer than a hold lasts. So call [`watch`] first, and read all groups before the hold.
+//! During it, read only those that [`Hold::changed_groups`] names.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,8 +12,8 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use milena_coordinator::transaction::hold::{
-    DURATION_MAX, Gap, KEY, Report, Reports, Request, Response, TRANSACTIONAL_ID, catch_ups, check_complete,
-    check_unchanged,
+    DURATION_MAX, Gap, KEY, Report, Reports, Request, Response, TRANSACTIONAL_ID, catch_ups, changed_groups,
+    check_complete, check_unchanged,
 };
 
 use crate::client::{Client, Error, Node, OwnRequest};
@@ -28,6 +31,10 @@ pub struct Hold {
     acquired: Reports,
 }
 
+/// The tokens with which the brokers tell which groups have changed, by broker id.
+#[derive(Debug)]
+pub struct Watch(BTreeMap<i32, u64>);
+
 /// The reason why commits were not held.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NotHeld {
@@ -37,6 +44,8 @@ pub enum NotHeld {
     Denied,
     /// A broker grants the next hold only after this time.
     TooSoon(Duration),
+    /// The hold has reached its time limit on this broker.
+    Expired(i32),
     /// A failure, a leader change or a timeout. The next attempt may succeed.
     Interrupted(String),
 }
@@ -47,6 +56,14 @@ struct Responses {
     reports: Reports,
     /// The brokers without a report.
     failures: BTreeMap<i32, NotHeld>,
+}
+
+/// Begins to watch the groups of all brokers. `None` if a broker cannot do that, as with Apache Kafka or an older Milena.
+pub async fn watch(client: &mut Client) -> Option<Watch> {
+    let nodes = client.running_nodes().await.ok()?;
+    let requests = nodes.keys().map(|broker| (*broker, Request::Watch)).collect();
+    let Responses { reports, failures } = send(client, &nodes, requests, RESPONSE_TIME).await;
+    failures.is_empty().then(|| Watch(reports.into_iter().map(|(broker, report)| (broker, report.token)).collect()))
 }
 
 /// Delays new commits on all brokers, and returns when the earlier commits have all their markers.
@@ -84,6 +101,19 @@ pub async fn acquire(client: &mut Client) -> Result<Hold, NotHeld> {
 }
 
 impl Hold {
+    /// The groups in which transactions have committed offsets since the watch began, by their coordinator. `None` if
+    /// the brokers cannot tell, so that all groups must be read again.
+    pub async fn changed_groups(&self, client: &mut Client, watch: &Watch) -> Option<BTreeMap<i32, Vec<String>>> {
+        let held = watch.0.iter().filter(|(broker, _)| self.acquired.contains_key(*broker));
+        let requests = held.map(|(broker, token)| (*broker, Request::Changes { token: *token })).collect();
+        let mut changes = BTreeMap::new();
+        for (broker, response) in call(client, &self.nodes, requests, HELD_RESPONSE_TIME).await {
+            let Ok(Response::Changes(of_broker)) = response else { return None };
+            changes.insert(broker, of_broker);
+        }
+        changed_groups(&self.acquired, changes)
+    }
+
     /// Ends the hold. `Ok` means that the offsets that were read since [`acquire`] split no transaction.
     ///
     /// # Errors
@@ -102,7 +132,7 @@ impl Hold {
 impl Responses {
     /// Any refusal is an error. A broker that has failed matters only if it is a coordinator.
     fn check_complete(&self) -> Result<(), NotHeld> {
-        match self.failures.values().find(|failure| !matches!(failure, NotHeld::Interrupted(_))) {
+        match self.failures.values().find(|failure| !matches!(failure, NotHeld::Expired(_) | NotHeld::Interrupted(_))) {
             Some(refusal) => Err(refusal.clone()),
             None => check_complete(&self.reports).map_err(|gap| self.explain(gap)),
         }
@@ -114,44 +144,62 @@ impl Responses {
     }
 }
 
-/// Sends each broker its request, all concurrently.
+/// Like [`call`], for requests whose responses are reports.
 async fn send(
     client: &mut Client,
     nodes: &BTreeMap<i32, Node>,
     requests: BTreeMap<i32, Request>,
     time: Duration,
 ) -> Responses {
-    let encode = |request: Request| OwnRequest { key: KEY, body: request.encode(), time };
-    let encoded: Vec<_> = requests.into_iter().map(|(broker, request)| (broker, encode(request))).collect();
-    let requests: Vec<_> = encoded.iter().map(|(broker, request)| (&nodes[broker], request)).collect();
-
     let mut responses = Responses::default();
-    for (broker, reply) in client.call_own_on_each(&requests).await {
-        match report_of(broker, reply) {
-            Ok(report) => _ = responses.reports.insert(broker, report),
-            Err(failure) => _ = responses.failures.insert(broker, failure),
-        }
+    for (broker, response) in call(client, nodes, requests, time).await {
+        let failure = match response {
+            Ok(Response::Done(report)) => {
+                responses.reports.insert(broker, report);
+                continue;
+            }
+            Ok(Response::TooSoon(wait)) => NotHeld::TooSoon(wait),
+            Ok(Response::Expired) => NotHeld::Expired(broker),
+            Ok(Response::Changes(_)) => unreadable(broker),
+            Err(failure) => failure,
+        };
+        responses.failures.insert(broker, failure);
     }
     responses
 }
 
-fn report_of(broker: i32, reply: Result<Option<bytes::Bytes>, Error>) -> Result<Report, NotHeld> {
-    let failed = |why: &str| NotHeld::Interrupted(format!("broker {broker} failed: {}", why.trim_end_matches('.')));
-    let unreadable = || failed("its response cannot be read");
-    let response = reply.map_err(|error| failed(&error.message))?.ok_or(NotHeld::Unsupported)?;
-    let (code, body) = response.split_first_chunk().ok_or_else(unreadable)?;
-    match ResponseError::try_from_code(i16::from_be_bytes(*code)) {
-        None => {}
-        Some(ResponseError::UnsupportedVersion) => return Err(NotHeld::Unsupported),
-        Some(ResponseError::TransactionalIdAuthorizationFailed) => return Err(NotHeld::Denied),
-        Some(error) => return Err(failed(&Error::new(error, None).message)),
-    }
+/// Sends each broker its request, all concurrently.
+async fn call(
+    client: &mut Client,
+    nodes: &BTreeMap<i32, Node>,
+    requests: BTreeMap<i32, Request>,
+    time: Duration,
+) -> Vec<(i32, Result<Response, NotHeld>)> {
+    let encode = |request: Request| OwnRequest { key: KEY, body: request.encode(), time };
+    let encoded: Vec<_> = requests.into_iter().map(|(broker, request)| (broker, encode(request))).collect();
+    let requests: Vec<_> = encoded.iter().map(|(broker, request)| (&nodes[broker], request)).collect();
 
-    match Response::decode(body).ok_or_else(unreadable)? {
-        Response::Done(report) => Ok(report),
-        Response::TooSoon(wait) => Err(NotHeld::TooSoon(wait)),
-        Response::Expired => Err(NotHeld::Interrupted(format!("the hold reached its time limit on broker {broker}"))),
+    let replies = client.call_own_on_each(&requests).await;
+    replies.into_iter().map(|(broker, reply)| (broker, decode(broker, reply))).collect()
+}
+
+fn decode(broker: i32, reply: Result<Option<bytes::Bytes>, Error>) -> Result<Response, NotHeld> {
+    let response = reply.map_err(|error| failed(broker, &error.message))?.ok_or(NotHeld::Unsupported)?;
+    let (code, body) = response.split_first_chunk().ok_or_else(|| unreadable(broker))?;
+    match ResponseError::try_from_code(i16::from_be_bytes(*code)) {
+        None => Response::decode(body).ok_or_else(|| unreadable(broker)),
+        Some(ResponseError::UnsupportedVersion) => Err(NotHeld::Unsupported),
+        Some(ResponseError::TransactionalIdAuthorizationFailed) => Err(NotHeld::Denied),
+        Some(error) => Err(failed(broker, &Error::new(error, None).message)),
     }
+}
+
+fn failed(broker: i32, why: &str) -> NotHeld {
+    NotHeld::Interrupted(format!("broker {broker} failed: {}", why.trim_end_matches('.')))
+}
+
+fn unreadable(broker: i32) -> NotHeld {
+    failed(broker, "its response cannot be read")
 }
 
 impl fmt::Display for NotHeld {
@@ -169,6 +217,10 @@ impl fmt::Display for NotHeld {
                 formatter,
                 "a broker has held commits less than ten seconds ago: try again in {} s",
                 wait.as_millis().div_ceil(1000)
+            ),
+            Self::Expired(broker) => write!(
+                formatter,
+                "commits could not be held, because the hold reached its time limit on broker {broker}"
             ),
             Self::Interrupted(why) => write!(formatter, "commits could not be held, because {why}"),
         }

@@ -160,6 +160,12 @@ pub enum GroupSoft {
 }
 
 impl GroupShard {
+    /// The groups in which a transaction has committed an offset whose record lies at or above `start` in the log.
+    /// `None` if such a group has lost all its offsets, and so its name.
+    pub fn transacted_since(&self, start: Offset) -> Option<Vec<Arc<str>>> {
+        self.offsets.transacted_since(start)
+    }
+
     /// DeleteGroups, for one group: it must be empty, and its offsets go with it.
     fn delete_group(&self, at: GroupMoment<'_>, name: &Arc<str>) -> Outcome<Self> {
         let group = self.groups.get(name);

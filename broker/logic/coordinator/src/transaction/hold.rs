@@ -1,8 +1,10 @@
 //! HoldCommits, a request of our own: a backup delays all commits while it reads offsets. ApiVersions does not list it.
 //!
 //! ```text
-//!  Probe -> Acquire -> Probe, only to brokers with older metadata -> the backup reads -> Release
-//!           '----------------------- commits wait ---------------------------------------'
+//!  Watch -> the backup reads all groups -> Probe ->
+//!
+//!  Acquire -> Probe, only to brokers with older metadata -> Changes -> the backup reads these, and the ends -> Release
+//!  '--------------------------------------------- commits wait ----------------------------------------------'
 //! ```
 //!
 //! This module has the wire format, the rate limit, and the client's checks of the responses. The reasons are in
@@ -33,6 +35,10 @@ pub enum Request {
     Acquire,
     /// Ends the hold that has this token.
     Release { token: u64 },
+    /// Begins a watch of the broker's groups. A broker without watches responds with INVALID_REQUEST.
+    Watch,
+    /// Names the groups in which transactions have committed offsets since the watch with this token began.
+    Changes { token: u64 },
 }
 
 /// The body of a response without an error code. Its first byte is its kind.
@@ -41,14 +47,26 @@ pub enum Response {
     Done(Report),
     /// Acquire: the broker grants the next hold after this time.
     TooSoon(Duration),
-    /// The broker's work took longer than [`DURATION_MAX`], or the token's hold has already ended.
+    /// The broker's work took longer than [`DURATION_MAX`], or the token's hold has already ended. Watch and
+    /// Changes: the broker cannot tell which groups change.
     Expired,
+    Changes(Changes),
+}
+
+/// The response to [`Request::Changes`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Changes {
+    /// The running brokers. They include all group coordinators, and none of these has changed since the watch began.
+    pub brokers: Vec<i32>,
+    /// The changed groups of this broker that the user may describe. Some may have changed before the watch began.
+    pub groups: Vec<String>,
 }
 
 /// The state of a broker when it responds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// Acquire: identifies the hold. The broker chooses it, so a repeated request cannot revive a hold.
+    /// Acquire: identifies the hold. The broker chooses it, so a repeated request cannot revive a hold. Watch: identifies
+    /// the watch, and is the only field with a value.
     pub token: u64,
     /// Probe: the time until the broker grants the next hold.
     pub wait: Duration,
@@ -84,6 +102,8 @@ impl Request {
             Self::Probe { metadata_offset } => (0, metadata_offset.to_be_bytes()),
             Self::Acquire => (1, [0; 8]),
             Self::Release { token } => (2, token.to_be_bytes()),
+            Self::Watch => (3, [0; 8]),
+            Self::Changes { token } => (4, token.to_be_bytes()),
         };
         [&[kind][..], &argument].concat()
     }
@@ -96,6 +116,8 @@ impl Request {
             0 => Some(Self::Probe { metadata_offset: Offset::from_be_bytes(argument) }),
             1 => Some(Self::Acquire),
             2 => Some(Self::Release { token: u64::from_be_bytes(argument) }),
+            3 => Some(Self::Watch),
+            4 => Some(Self::Changes { token: u64::from_be_bytes(argument) }),
             _ => None,
         }
     }
@@ -124,6 +146,18 @@ impl Response {
                 bytes.put_u32(millis(wait));
             }
             Self::Expired => bytes.put_u8(2),
+            Self::Changes(Changes { brokers, groups }) => {
+                bytes.put_u8(3);
+                bytes.put_u32(brokers.len() as u32);
+                for broker in brokers {
+                    bytes.put_i32(*broker);
+                }
+                bytes.put_u32(groups.len() as u32);
+                for group in groups {
+                    bytes.put_u32(group.len() as u32);
+                    bytes.put_slice(group.as_bytes());
+                }
+            }
         }
         bytes
     }
@@ -147,6 +181,19 @@ impl Response {
             }
             1 => Some(Self::TooSoon(Duration::from_millis(bytes.try_get_u32().ok()?.into()))),
             2 => Some(Self::Expired),
+            3 => {
+                let mut changes = Changes::default();
+                for _ in 0..bytes.try_get_u32().ok()? {
+                    changes.brokers.push(bytes.try_get_i32().ok()?);
+                }
+                for _ in 0..bytes.try_get_u32().ok()? {
+                    let length = bytes.try_get_u32().ok()? as usize;
+                    let (group, rest) = bytes.split_at_checked(length)?;
+                    changes.groups.push(str::from_utf8(group).ok()?.to_owned());
+                    bytes = rest;
+                }
+                Some(Self::Changes(changes))
+            }
             _ => None,
         }
     }
@@ -195,6 +242,17 @@ pub fn catch_ups(acquired: &Reports) -> BTreeMap<i32, Request> {
     let metadata_offset = acquired.values().map(|report| report.metadata_offset).max().unwrap_or_default();
     let lagging = acquired.iter().filter(|(_, report)| report.metadata_offset < metadata_offset);
     lagging.map(|(broker, _)| (*broker, Request::Probe { metadata_offset })).collect()
+}
+
+/// The changed groups by their coordinator, if these responses cover all coordinators.
+///
+/// A broker's view of the coordinators is the same from its Watch to its Changes. For a broker that has granted the hold,
+/// that time includes the metadata offset of [`catch_ups`]. So all such brokers have one view, and no other one counts.
+pub fn changed_groups(acquired: &Reports, changes: BTreeMap<i32, Changes>) -> Option<BTreeMap<i32, Vec<String>>> {
+    let counts = |broker: &i32| acquired.contains_key(broker) && changes.contains_key(broker);
+    let is_complete = !changes.is_empty() && changes.values().all(|it| it.brokers.iter().all(counts));
+    let changed = changes.into_iter().filter(|(_, it)| !it.groups.is_empty());
+    is_complete.then(|| changed.map(|(broker, it)| (broker, it.groups)).collect())
 }
 
 #[cfg(test)]
@@ -246,6 +304,20 @@ mod tests {
     }
 
     #[test]
+    fn the_changed_groups_are_known_only_if_every_running_broker_is_held_and_has_responded() {
+        let changes = |groups: &[&str]| Changes {
+            brokers: vec![1, 2],
+            groups: groups.iter().map(|group| (*group).to_owned()).collect(),
+        };
+        let both = || BTreeMap::from([(1, changes(&["g"])), (2, changes(&[]))]);
+        let acquired = reports(&[(1, &[]), (2, &[])]);
+        assert_eq!(changed_groups(&acquired, both()), Some([(1, vec!["g".to_owned()])].into()));
+        assert_eq!(changed_groups(&acquired, [(1, changes(&["g"]))].into()), None);
+        assert_eq!(changed_groups(&acquired, BTreeMap::new()), None);
+        assert_eq!(changed_groups(&reports(&[(1, &[])]), both()), None);
+    }
+
+    #[test]
     fn holds_begin_at_least_ten_seconds_apart() {
         let seconds = Duration::from_secs;
         assert_eq!(wait_for_next(None, seconds(0)), seconds(0));
@@ -257,16 +329,24 @@ mod tests {
 
     #[test]
     fn messages_are_decoded_as_encoded_and_refused_if_cut_off() {
-        for request in [Request::Probe { metadata_offset: -1 }, Request::Acquire, Request::Release { token: 3 }] {
+        for request in [
+            Request::Probe { metadata_offset: -1 },
+            Request::Acquire,
+            Request::Release { token: 3 },
+            Request::Watch,
+            Request::Changes { token: 4 },
+        ] {
             let bytes = request.encode();
             assert_eq!(Request::decode(&bytes), Some(request));
             assert!((0..bytes.len()).all(|length| Request::decode(&bytes[..length]).is_none()));
         }
-        assert_eq!(Request::decode(&[3; 9]), None);
+        assert_eq!(Request::decode(&[5; 9]), None);
 
         let wait = Duration::from_millis(20);
         let report = Report { token: 5, wait, metadata_offset: 6, ..reports(&[(1, &[(0, 4), (1, 2)])])[&1].clone() };
-        for response in [Response::Done(report), Response::TooSoon(wait), Response::Expired] {
+        let changes = Changes { brokers: vec![1, 2], groups: vec![String::new(), "gä".to_owned()] };
+        for response in [Response::Done(report), Response::TooSoon(wait), Response::Expired, Response::Changes(changes)]
+        {
             let bytes = response.encode();
             assert_eq!(Response::decode(&bytes[..bytes.len() - 1]), None);
             assert_eq!(Response::decode(&bytes), Some(response));

@@ -28,6 +28,7 @@ mod remote_brokers;
 mod runtime;
 mod share_groups;
 mod share_states;
+mod watches;
 
 use std::sync::Arc;
 
@@ -53,6 +54,7 @@ use effects::Effects;
 use fates::Fates;
 use lost_markers::LostMarkers;
 use remote_brokers::RemoteBrokers;
+use watches::Watches;
 
 pub use deferred::Deferred;
 pub use milena_coordinator::share_state::StateError;
@@ -75,6 +77,8 @@ pub struct Coordinators {
     pub transactions: Arc<Runtime<TransactionShard>>,
     /// Delays commits for a backup.
     pub hold: Arc<CommitHold>,
+    /// Tells a backup which groups it must read during a hold.
+    pub(crate) watches: Watches,
     /// The stored state of share-partitions.
     pub share_coordinator: Arc<Runtime<ShareStateShard>>,
     /// The client of the share coordinators of all brokers.
@@ -175,6 +179,7 @@ impl Coordinators {
         Self {
             share_groups: ShareGroups { groups: Arc::clone(&groups), states: Arc::clone(&share_states) },
             hold: CommitHold::new(Arc::clone(&transactions), env),
+            watches: Watches::new(Arc::clone(&groups), Arc::clone(replicas), env),
             groups,
             transactions,
             share_coordinator,

@@ -200,6 +200,17 @@ impl<S: Shard> Runtime<S> {
         join_all(reads).await.into_iter().flatten().flatten().collect()
     }
 
+    /// Reads the state of one shard. `None` unless it is loaded, and has this leader epoch.
+    pub(super) async fn read_shard<T>(
+        &self,
+        partition: i32,
+        leader_epoch: LeaderEpoch,
+        read: impl FnOnce(&S) -> T,
+    ) -> Option<T> {
+        let led = self.find(partition).filter(|led| led.leader_epoch == leader_epoch)?;
+        led.read_state(read).await
+    }
+
     /// The leader epoch of each partition that this broker leads.
     pub(crate) fn epochs(&self) -> BTreeMap<i32, LeaderEpoch> {
         self.sync_shards();

@@ -15,6 +15,7 @@ mod pending;
 mod retention;
 #[cfg(test)]
 mod tests;
+mod transacted;
 mod unreplicated;
 
 use std::collections::BTreeMap;
@@ -30,6 +31,7 @@ use crate::shard::{Millis, ProducerIdAndEpoch, RecordContext};
 use crate::weight::{Weigh, fits};
 use names::{NameId, Names};
 use pending::Pending;
+use transacted::Transacted;
 use unreplicated::Unreplicated;
 
 pub(super) use commit::{commit, commit_in_transaction};
@@ -46,6 +48,7 @@ pub struct Offsets {
     committed: BTreeMap<Key, Committed>,
     pending: Pending,
     unreplicated: Unreplicated,
+    transacted: Transacted,
     /// Bytes of all committed and pending offsets, without their names.
     weight: usize,
     /// The time of the next retention check, and the group after which it continues.
@@ -155,9 +158,19 @@ impl Offsets {
         self.unreplicated.on_high_watermark(high_watermark);
     }
 
+    /// See [`GroupShard::transacted_since`](super::GroupShard::transacted_since).
+    pub(super) fn transacted_since(&self, start: Offset) -> Option<Vec<Arc<str>>> {
+        Some(self.transacted.since(start)?.map(|group| Arc::clone(self.groups.name(group))).collect())
+    }
+
     fn forget(&mut self, key: Key) -> Option<Arc<str>> {
         let committed = self.committed.remove(&key);
-        let gone = self.pending.forget(key).into_iter().chain(committed);
+        let pending = self.pending.forget(key);
+        // Their transactions may still commit.
+        for offset in &pending {
+            self.transacted.note(key.group, offset.record_offset);
+        }
+        let gone = pending.into_iter().chain(committed);
         gone.filter_map(|offset| self.release(key, &offset)).last()
     }
 
@@ -166,7 +179,9 @@ impl Offsets {
     fn release(&mut self, key: Key, gone: &Committed) -> Option<Arc<str>> {
         self.weight -= gone.value.weight();
         self.topics.release(key.topic);
-        self.groups.release(key.group)
+        let name = self.groups.release(key.group)?;
+        self.transacted.remove(key.group);
+        Some(name)
     }
 
     pub(super) fn apply_soft(&mut self, soft: OffsetsSoft) {
@@ -183,6 +198,9 @@ impl Offsets {
     ) -> Vec<Arc<str>> {
         let mut without_offsets = Vec::new();
         for (key, offset) in self.pending.end(producer.producer_id) {
+            if result == TransactionResult::Commit {
+                self.transacted.note(key.group, offset.record_offset);
+            }
             let is_latest = || self.committed.get(&key).is_none_or(|known| known.record_offset < offset.record_offset);
             let gone = match result {
                 TransactionResult::Commit if is_latest() => self.committed.insert(key, offset),

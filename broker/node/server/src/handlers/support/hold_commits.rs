@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
 use milena_coordinator::transaction::hold::{DURATION_MAX, Report, Request, Response, TRANSACTIONAL_ID};
-use milena_metadata::acl::AclOperation::Write;
+use milena_metadata::acl::AclOperation::{Describe, Write};
 use milena_protocol::{LeaderEpoch, TopicIdPartition};
 use tokio::time::timeout;
 
-use super::permission::OnTransactionalId;
+use super::permission::{OnGroup, OnTransactionalId};
 use crate::coordinators::{Acquired, TRANSACTIONS_TOPIC};
 use crate::handlers::context::Context;
 use crate::node::Node;
@@ -39,6 +39,17 @@ pub(super) async fn handle(context: &Context<'_>, body: &[u8]) -> Result<Vec<u8>
                 Response::Expired
             }
         }
+        Request::Watch => match node.coordinators.watches.begin() {
+            Some(token) => Response::Done(Report { token, ..Report::default() }),
+            None => Response::Expired,
+        },
+        Request::Changes { token } => match timeout(DURATION_MAX, node.coordinators.watches.changes(token)).await {
+            Ok(Some(mut changes)) => {
+                changes.groups.retain(|group| OnGroup::listed(Describe).allows(context, group));
+                Response::Changes(changes)
+            }
+            Ok(None) | Err(_) => Response::Expired,
+        },
     };
     Ok(response.encode())
 }
