@@ -1,5 +1,7 @@
 //! `milena backup` with one node and a directory. The part `backup` has buckets, Kafka, transactions and faults.
 
+mod holds;
+
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;

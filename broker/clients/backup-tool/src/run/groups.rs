@@ -18,6 +18,8 @@ use super::brokers::Brokers;
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     coordinators: BTreeMap<String, i32>,
+    /// The offsets of each group that has been read.
+    offsets: BTreeMap<String, Commits>,
     /// The first reason why some offsets may be missing or old.
     pub(super) error: Option<Error>,
 }
@@ -50,25 +52,32 @@ impl Groups {
         groups
     }
 
-    /// Reads the offsets into the manifest. A group that cannot be read keeps those that it had.
-    pub(super) async fn read(&mut self, brokers: &mut Brokers, manifest: &mut Manifest) {
+    /// Reads the offsets of all groups.
+    pub(super) async fn read_all(&mut self, brokers: &mut Brokers) {
         self.list(brokers).await;
-        let mut by_coordinator: BTreeMap<i32, Vec<&str>> = BTreeMap::new();
-        self.coordinators.iter().for_each(|(group, id)| by_coordinator.entry(*id).or_default().push(group));
+        let mut by_coordinator: BTreeMap<i32, Vec<String>> = BTreeMap::new();
+        self.coordinators.iter().for_each(|(group, id)| by_coordinator.entry(*id).or_default().push(group.clone()));
+        self.read(brokers, by_coordinator).await;
+    }
 
-        let mut read = BTreeMap::new();
-        let call = async |client: &mut Client, id, groups: &Vec<&str>| fetch_offsets(client, id, groups).await;
+    /// Reads the offsets of these groups. Its work does not depend on the other groups.
+    pub(super) async fn read(&mut self, brokers: &mut Brokers, by_coordinator: BTreeMap<i32, Vec<String>>) {
+        let call = async |client: &mut Client, id, groups: &Vec<String>| fetch_offsets(client, id, groups).await;
         for (_, results) in brokers.call_each(by_coordinator, call).await {
             for (group, offsets) in results.map_err(|error| self.error.get_or_insert(error)).unwrap_or_default() {
                 match offsets {
-                    Ok(offsets) => _ = read.insert(group, offsets),
+                    Ok(offsets) => _ = self.offsets.insert(group, offsets),
                     // ListGroups shows all groups to a user with Describe on the cluster.
-                    Err(error) if is_denied(&error) => _ = read.insert(group, Commits::new()),
+                    Err(error) if is_denied(&error) => _ = self.offsets.insert(group, Commits::new()),
                     Err(error) => _ = self.error.get_or_insert(about(&group, error)),
                 }
             }
         }
+    }
 
+    /// Moves the offsets into the manifest. A group that could not be read keeps those that it had.
+    pub(super) fn store(&mut self, manifest: &mut Manifest) {
+        let read = std::mem::take(&mut self.offsets);
         manifest.topics.values_mut().for_each(|topic| topic.groups.retain(|group, _| !read.contains_key(group)));
         for (group, offsets) in read {
             for (TopicPartition { topic, partition: index }, (Committed { offset, .. }, metadata)) in offsets {
@@ -92,12 +101,13 @@ impl Groups {
 }
 
 /// Requests all offsets of these groups from their coordinator. A group that does not exist has none.
-pub(crate) async fn fetch_offsets(
+async fn fetch_offsets(
     client: &mut Client,
     coordinator: i32,
-    groups: &[&str],
+    groups: &[String],
 ) -> Result<Vec<(String, Outcome<Commits>)>, Error> {
-    let mut results = commits_on(client, coordinator, groups, false).await?;
+    let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
+    let mut results = commits_on(client, coordinator, &groups, false).await?;
     for (_, commits) in &mut results {
         if commits.as_ref().is_err_and(|error| error.is(ResponseError::GroupIdNotFound)) {
             *commits = Ok(Commits::new());

@@ -1,18 +1,20 @@
 //! Makes a point, in rounds.
 //!
 //! 1. Read the topics, their configs and their log start offsets, and fetch up to their present ends.
-//! 2. Hold commits, read the group offsets and then the ends, and release the hold.
+//! 2. Read the group offsets. Hold commits, read the changed groups again and then the ends, and release the hold.
 //! 3. Fetch up to these ends, and check that the topics are still the same.
 //!
-//! A round ends early if a partition fails, or needs new ends. During a backlog, a checkpoint is written every minute.
+//! [`milena_backup::atomic`] judges the result. A round ends early if a partition fails, or needs new ends. During a
+//! backlog, a checkpoint is written every minute.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use milena_backup::atomic::{Attempts, Cut, Hold, Verdict, obstacle};
 use milena_backup::catalog::Point;
 use milena_backup::manifest::Manifest;
 use milena_backup::object::Name;
-use milena_backup::partition::{FAILURE_TIMEOUT_MS, Partition};
+use milena_backup::partition::Partition;
 use milena_client::Client;
 use milena_client::hold::{self, NotHeld};
 use milena_protocol::LeaderEpoch;
@@ -23,19 +25,17 @@ use super::brokers::Brokers;
 use super::fetch::fetch_once;
 use super::groups::Groups;
 use super::metrics::Metrics;
-use super::offsets::{read_ends, read_starts};
+use super::offsets::{read_ends, read_starts, report_losses};
 use super::topics::{Layout, Selection, read_configs};
 use super::writer::{Moment, Start, Writer};
-use crate::acls;
 use crate::error::Error;
 use crate::output::{Progress, now, some, warn};
 use crate::repository::Repository;
+use crate::settings;
 
 const CHECKPOINT_INTERVAL: Duration = Duration::from_mins(1);
 /// The pause before a round that follows a failure.
 const PAUSE: Duration = Duration::from_millis(500);
-/// After this many tries, a point no longer waits for a hold.
-const HOLDS_MAX: u32 = 3;
 /// After the ends were read this often, the partitions that still need new ones are left out.
 const CUTS_MAX: u32 = 10;
 /// The same, for rounds without a backlog. Each failing partition has its own, shorter timeout.
@@ -54,19 +54,19 @@ pub(super) struct Saved {
 pub(super) struct Saver<'a> {
     selection: &'a Selection,
     brokers: Brokers,
-    writer: Writer,
-    manifest: Manifest,
+    pub(super) writer: Writer,
+    pub(super) manifest: Manifest,
+    settings: settings::Reader,
+    attempts: Attempts,
     has_checked_selection: bool,
-    has_warned_of_acls: bool,
 }
 
 /// The limits of one point's rounds.
 #[derive(Debug)]
 struct Tries {
+    began: Instant,
     rounds: u32,
-    holds: u32,
     cuts: u32,
-    groups_failing_since: Option<Instant>,
     next_checkpoint: Instant,
     progress: Progress,
 }
@@ -86,8 +86,9 @@ impl<'a> Saver<'a> {
             brokers: Brokers::new(client),
             writer,
             manifest,
+            settings: settings::Reader::default(),
+            attempts: Attempts::default(),
             has_checked_selection: false,
-            has_warned_of_acls: false,
         })
     }
 
@@ -111,16 +112,11 @@ impl<'a> Saver<'a> {
             self.manifest.losses.clear();
         }
         self.writer.bytes = 0;
+        self.attempts.begin_point();
 
-        let next_checkpoint = Instant::now() + CHECKPOINT_INTERVAL;
-        let mut tries = Tries {
-            rounds: 0,
-            holds: 0,
-            cuts: 0,
-            groups_failing_since: None,
-            next_checkpoint,
-            progress: Progress::new(),
-        };
+        let began = Instant::now();
+        let next_checkpoint = began + CHECKPOINT_INTERVAL;
+        let mut tries = Tries { began, rounds: 0, cuts: 0, next_checkpoint, progress: Progress::new() };
         let (layout, moment) = loop {
             let layout = self.survey().await?;
             if let Some(moment) = self.round(&layout, &mut tries).await? {
@@ -134,7 +130,8 @@ impl<'a> Saver<'a> {
             }
         };
 
-        self.read_acls().await?;
+        self.settings.read(&mut self.brokers.client, &mut self.manifest).await?;
+        report_losses(&mut self.manifest);
         self.finish_partitions();
         let (name, point) = self.writer.write(&mut self.manifest, &layout.cluster_id, moment).await?;
         Ok(Saved { name, point, bytes: self.writer.bytes })
@@ -155,7 +152,7 @@ impl<'a> Saver<'a> {
         read_ends(&mut self.brokers, &layout, &mut self.manifest).await;
         for topic in self.manifest.topics.values_mut() {
             let cleanup = topic.cleanup();
-            topic.partitions.iter_mut().for_each(|partition| partition.renew(cleanup));
+            Partition::renew(&mut topic.partitions, cleanup);
         }
         Ok(layout)
     }
@@ -188,70 +185,109 @@ impl<'a> Saver<'a> {
             return Ok(None);
         }
         let mut groups = Groups::find(&mut self.brokers, &mut self.manifest).await;
-        if tries.waits_for_groups(groups.error.is_some() || layout.coordinators.contains(&None)).await {
+        let lacks_groups = groups.error.is_some() || layout.coordinators.contains(&None);
+        if lacks_groups && self.attempts.waits_for_groups(tries.began.elapsed()) {
+            sleep(PAUSE).await;
             return Ok(None);
         }
 
-        let had_transactions = self.has_transactions();
         let mut mirrored = BTreeSet::new();
-        if had_transactions {
+        if self.has_transactions() {
             mirrored = self.brokers.client.operation("listMirroredTopics", Client::copied_topics).await?;
         }
-        let needs_hold = had_transactions && self.obstacle(&mirrored).is_none();
-        let hold = if needs_hold { Some(hold::acquire(&mut self.brokers.client).await) } else { None };
-        if let Some(Err(NotHeld::TooSoon(wait))) = &hold
-            && tries.may_hold_again()
-        {
-            sleep(*wait).await;
+        let Some((hold, moment)) = Box::pin(self.read_cut(layout, &mut groups, &mirrored)).await else {
             return Ok(None);
-        }
-        let started_ms = now();
-        groups.read(&mut self.brokers, &mut self.manifest).await;
-        read_ends(&mut self.brokers, layout, &mut self.manifest).await;
-        let time_ms = now() + 1;
-        let held = match hold {
-            Some(Ok(hold)) => hold.release(&mut self.brokers.client).await,
-            Some(Err(not_held)) => Err(not_held),
-            None => Ok(()),
         };
+        groups.store(&mut self.manifest);
 
         self.catch_up(layout, tries).await?;
-        let after = Layout::read(&mut self.brokers, self.selection, &self.manifest).await?;
-        after.fail_replaced(layout, &mut self.manifest);
-        if after.cluster_id != layout.cluster_id {
-            return Err(Error::failed("The brokers now belong to another cluster."));
-        }
+        let after = self.read_layout_again(layout).await?;
         tries.cuts += 1;
         if !self.all(layout, Partition::is_settled, tries.cuts >= CUTS_MAX) {
             return Ok(None);
         }
 
         let have_moved = after.coordinators != layout.coordinators || layout.coordinators.contains(&None);
-        let groups_error =
-            groups.error.map(|it| it.message).or(have_moved.then(|| "a coordinator has moved".to_owned()));
-        if tries.waits_for_groups(groups_error.is_some()).await {
-            return Ok(None);
+        let moved = have_moved.then(|| "a coordinator has moved".to_owned());
+        let cut = Cut {
+            hold,
+            obstacle: obstacle(&self.manifest, &mirrored),
+            groups_error: groups.error.map(|error| error.message).or(moved),
+            has_transactions: self.has_transactions(),
+            has_new_partitions: after.has_more_than(layout),
+            has_other_leaders: after.has_other_leaders_than(layout),
+        };
+        Ok(match self.attempts.judge(cut, tries.began.elapsed()) {
+            Verdict::Atomic => Some(moment),
+            Verdict::NotAtomic(reason) => Some(Moment { not_atomic: Some(reason), ..moment }),
+            Verdict::AnotherRound => None,
+            Verdict::WaitForGroups => {
+                sleep(PAUSE).await;
+                None
+            }
+        })
+    }
+
+    /// Reads the group offsets and then the ends, during a hold if that helps. `None` if it has waited for the brokers'
+    /// rate limit instead.
+    async fn read_cut(
+        &mut self,
+        layout: &Layout,
+        groups: &mut Groups,
+        mirrored: &BTreeSet<String>,
+    ) -> Option<(Hold, Moment)> {
+        let is_useless = !self.has_transactions() || obstacle(&self.manifest, mirrored).is_some();
+        let skipped = if is_useless { Some(Hold::NotTried) } else { self.attempts.final_expiry() };
+        if let Some(hold) = skipped {
+            return Some((hold, self.read_offsets(layout, groups, None).await));
         }
 
-        // A new topic may have the results of a transaction whose offsets were read, or the schema of a saved record.
-        // The ends must also come from the brokers that led during the hold.
-        let is_outdated = after.has_more_than(layout)
-            || needs_hold && after.has_other_leaders_than(layout)
-            || !had_transactions && self.has_transactions();
-        let not_atomic = match (self.obstacle(&mirrored), groups_error, held) {
-            (Some(reason), _, _) => Some(reason),
-            (_, Some(error), _) => {
-                Some(format!("group offsets may be old or missing: {}", error.trim_end_matches('.')))
+        let watch = hold::watch(&mut self.brokers.client).await;
+        if watch.is_some() {
+            groups.read_all(&mut self.brokers).await;
+        }
+        let acquired = hold::acquire(&mut self.brokers.client).await;
+        let changed = match (&acquired, &watch) {
+            (Err(NotHeld::TooSoon(wait)), _) if self.attempts.waits_for_hold() => {
+                sleep(*wait).await;
+                return None;
             }
-            (_, _, Ok(())) if !is_outdated => None,
-            (_, _, Err(not_held @ (NotHeld::Unsupported | NotHeld::Denied))) if !is_outdated => {
-                Some(not_held.to_string())
-            }
-            _ if tries.may_hold_again() => return Ok(None),
-            (_, _, Err(not_held)) => Some(not_held.to_string()),
-            (_, _, Ok(())) => Some("topics or leaders changed while the offsets were read".to_owned()),
+            (Ok(hold), Some(watch)) => hold.changed_groups(&mut self.brokers.client, watch).await,
+            _ => None,
         };
-        Ok(Some(Moment { is_checkpoint: false, started_ms, time_ms, not_atomic }))
+        let moment = self.read_offsets(layout, groups, changed).await;
+        let hold = outcome(match acquired {
+            Ok(hold) => hold.release(&mut self.brokers.client).await,
+            Err(not_held) => Err(not_held),
+        });
+        self.attempts.on_hold(&hold);
+        Some((hold, moment))
+    }
+
+    /// Reads the offsets of the changed groups, or of all if these are unknown, and then the ends.
+    async fn read_offsets(
+        &mut self,
+        layout: &Layout,
+        groups: &mut Groups,
+        changed: Option<BTreeMap<i32, Vec<String>>>,
+    ) -> Moment {
+        let started_ms = now();
+        match changed {
+            Some(changed) => groups.read(&mut self.brokers, changed).await,
+            None => groups.read_all(&mut self.brokers).await,
+        }
+        read_ends(&mut self.brokers, layout, &mut self.manifest).await;
+        Moment { is_checkpoint: false, started_ms, time_ms: now() + 1, not_atomic: None }
+    }
+
+    /// Reads the topics, and fails those that have been created again since `earlier`.
+    async fn read_layout_again(&mut self, earlier: &Layout) -> Result<Layout, Error> {
+        let layout = Layout::read(&mut self.brokers, self.selection, &self.manifest).await?;
+        layout.fail_replaced(earlier, &mut self.manifest);
+        if layout.cluster_id != earlier.cluster_id {
+            return Err(Error::failed("The brokers now belong to another cluster."));
+        }
+        Ok(layout)
     }
 
     /// Fetches until every partition is complete or waits, or a checkpoint is due.
@@ -287,21 +323,6 @@ impl<'a> Saver<'a> {
         Ok(())
     }
 
-    async fn read_acls(&mut self) -> Result<(), Error> {
-        self.manifest.acls = match acls::describe(&mut self.brokers.client).await {
-            Ok(acls) => Some(acls),
-            Err(error) if acls::is_disabled(&error) => None,
-            Err(error) if error.is(kafka_protocol::ResponseError::ClusterAuthorizationFailed) => {
-                if !std::mem::replace(&mut self.has_warned_of_acls, true) {
-                    warn("ACLs are not saved, because the backup lacks the permission Describe on the cluster.");
-                }
-                None
-            }
-            Err(error) => return Err(error.into()),
-        };
-        Ok(())
-    }
-
     fn finish_partitions(&mut self) {
         for topic in self.manifest.topics.values_mut() {
             let cleanup = topic.cleanup();
@@ -327,35 +348,21 @@ impl<'a> Saver<'a> {
     fn has_transactions(&self) -> bool {
         self.manifest.partitions().any(|(_, _, partition)| partition.has_transactions())
     }
-
-    /// Why not even a hold makes the point atomic. A mirror goes on copying markers during a hold.
-    fn obstacle(&self, mirrored: &BTreeSet<String>) -> Option<String> {
-        self.manifest.partitions().find_map(|(topic, index, partition)| {
-            if partition.stale.is_some() {
-                return Some(format!("{topic}-{index} could not be read"));
-            }
-            (partition.has_transactions() && mirrored.contains(topic)).then(|| format!("a mirror writes {topic}"))
-        })
-    }
 }
 
 impl Tries {
     fn is_checkpoint_due(&self, writer: &Writer) -> bool {
         Instant::now() >= self.next_checkpoint || writer.is_full()
     }
+}
 
-    fn may_hold_again(&mut self) -> bool {
-        self.holds += 1;
-        self.holds <= HOLDS_MAX
-    }
-
-    /// Pauses, and returns `true`, if the groups have failed, and may still recover in time.
-    async fn waits_for_groups(&mut self, have_failed: bool) -> bool {
-        let timeout = Duration::from_millis(FAILURE_TIMEOUT_MS as u64);
-        let waits = have_failed && self.groups_failing_since.get_or_insert_with(Instant::now).elapsed() < timeout;
-        if waits {
-            sleep(PAUSE).await;
-        }
-        waits
+fn outcome(held: Result<(), NotHeld>) -> Hold {
+    let Err(not_held) = held else { return Hold::Held };
+    let reason = not_held.to_string();
+    match not_held {
+        NotHeld::Unsupported | NotHeld::Denied => Hold::Refused(reason),
+        NotHeld::TooSoon(_) => Hold::TooSoon(reason),
+        NotHeld::Expired(_) => Hold::Expired(reason),
+        NotHeld::Interrupted(_) => Hold::Interrupted(reason),
     }
 }
