@@ -6,6 +6,7 @@
 //! Absent: requests to brokers and to the store. They are in `milena-backup-tool`.
 
 pub mod applications;
+pub mod atomic;
 pub mod catalog;
 pub mod chunk;
 pub mod copy_request;
