@@ -1,6 +1,7 @@
 //! `milena backup` with one node and a directory. The part `backup` has buckets, Kafka, transactions and faults.
 
 mod holds;
+mod settings;
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -160,8 +161,10 @@ fn a_retention_that_has_become_too_short_stops_an_interrupted_restore() {
     site.nodes.run("configs --alter --topic old --add-config retention.ms=1");
     let advice = site.refuses("restore --topics t --as old", "would now delete saved records");
     assert_eq!(run_line(advice.split_once("restore: ").unwrap().1).code, Some(0), "{advice}");
-    assert!(site.backup("restore --topics t --as old").contains("--add-config retention.ms=1\n"));
+    let restored = site.backup("restore --topics t --as old");
     assert_eq!(site.consume("old", 2), "0=a 1=b ");
+    settings::follow(&restored);
+    until_equal(&true, || site.nodes.run("configs --describe --topic old").contains("retention.ms=1 "));
 }
 
 #[test]
@@ -240,8 +243,7 @@ fn a_backup_of_format_1_is_restored_and_protected() {
 
     let configs = || site.nodes.run("configs --describe --topic orders");
     assert!(configs().contains("retention.ms=-1"));
-    let advice = restored.lines().find(|line| line.contains("milena configs")).unwrap();
-    assert_eq!(run_line(advice).code, Some(0), "{advice}");
+    settings::follow(&restored);
     until_equal(&true, || configs().contains("retention.ms=1000 "));
 
     fs::write(site.store.join("backup/points/9999999999999-0000000000000000.json"), r#"{"format":2}"#).unwrap();
