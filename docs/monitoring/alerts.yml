@@ -172,4 +172,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The source deleted {{ $value }} offsets before the backup {{ $labels.job }} saved them."
-          action: "Find the topic in the backup's output. Raise its retention, make points more often, or exclude it."
+          action: "Find the topic in the backup's output. Raise its retention, or make points more often."

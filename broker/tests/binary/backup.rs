@@ -1,5 +1,6 @@
 //! `milena backup` with one node and a directory. The part `backup` has buckets, Kafka, transactions and faults.
 
+mod chains;
 mod holds;
 mod settings;
 

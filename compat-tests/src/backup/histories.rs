@@ -96,6 +96,31 @@ pub(super) fn compaction(pair: &mut Pair, backup: &Backup<'_>) -> Outcome {
     require(actual == expected, &format!("the last offsets and sizes {expected:?}, not {actual:?}"))
 }
 
+/// The cleaner removes the last saved batch between two runs. The second one must not copy the topic again.
+pub(super) fn compacted_last_batch(pair: &mut Pair, backup: &Backup<'_>) -> Outcome {
+    pair.boot()?;
+    let configs = [("cleanup.policy", "compact"), ("segment.ms", "100"), ("min.cleanable.dirty.ratio", "0.01")];
+    topics::create(&pair.source, ORDERS, 1, &configs)?;
+    // A leader epoch above 0 needs the longer proof.
+    pair.source.stop(&[1])?;
+    pair.source.start(pair.source_side, &[1])?;
+    pair.source.until_whole(&[ORDERS])?;
+
+    let source = &pair.source;
+    let mut table = Table::default();
+    table.write(source, "stays", Some(""))?;
+    let last = table.write(source, "changes", Some(""))?.to_string();
+    backup.save(source)?;
+    until("the cleaner removes the last saved batch", || {
+        table.write(source, "changes", Some(""))?;
+        require(!kcat(source, ORDERS, "read_committed", "%o")?.contains(&last), "no record at its offset")
+    })?;
+
+    let printed = backup.succeeds(&command::run(source))?;
+    require(!printed.contains("again, because"), &format!("no new copy: {printed}"))?;
+    backup.succeeds("verify").map(drop)
+}
+
 /// The new leader lacks the last saved batch, and then grows past the saved end.
 pub(super) fn unclean_election(pair: &mut Pair, backup: &Backup<'_>) -> Outcome {
     start_with_orders(pair)?;

@@ -54,6 +54,7 @@ const CASES: &[(&str, Case)] = &[
     ("records-azure", (Milena, ONE, ONE, Azure, records::two_points)),
     ("compaction-milena", (Milena, CLEANING, CLEANING, S3, histories::compaction)),
     ("compaction-kafka", (Kafka, CLEANING, CLEANING, S3, histories::compaction)),
+    ("compacted-batch-kafka", (Kafka, CLEANING, ONE, S3, histories::compacted_last_batch)),
     ("release-milena", (Milena, ONE, ONE, S3, records::release)),
     ("release-kafka", (Kafka, ONE, ONE, S3, records::release)),
     ("old-formats", (Kafka, KAFKA_2_8, ONE, S3, records::old_formats)),

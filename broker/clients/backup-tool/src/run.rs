@@ -4,6 +4,7 @@
 //! process would.
 
 mod brokers;
+mod epochs;
 mod fetch;
 mod groups;
 mod metrics;
@@ -12,10 +13,14 @@ mod saver;
 mod topics;
 mod writer;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
-use milena_client::Client;
+use milena_backup::copy_request::{CopyRequest, follow};
+use milena_backup::manifest::Manifest;
+use milena_backup::streams::omitted_topics;
+use milena_client::{Client, pattern::Pattern};
 use milena_utils::text::{counted, size};
 use tokio::time::{Instant, sleep_until};
 
@@ -24,7 +29,6 @@ use crate::list::state;
 use crate::options::{Cluster, ReadProperties, duration, patterns};
 use crate::output::{say, time, warn};
 use crate::repository::Repository;
-pub(crate) use groups::fetch_offsets;
 use metrics::Metrics;
 use saver::{Saved, Saver};
 use topics::Selection;
@@ -55,6 +59,10 @@ pub(crate) struct Options {
     /// Save all records again, so that the new point needs no existing object
     #[arg(long, conflicts_with = "every")]
     full: bool,
+    /// Save these topics again from their start, without the records that compaction has removed. The other options
+    /// must be those of the regular backup
+    #[arg(long, value_name = "regex,…", value_delimiter = ',', conflicts_with_all = ["every", "full"])]
+    copy_again: Vec<String>,
 }
 
 impl Options {
@@ -64,6 +72,7 @@ impl Options {
             excluded: patterns(&self.exclude_topics)?,
             schemas_topic: self.schemas_topic.clone(),
         };
+        let copied_again = patterns(&self.copy_again)?;
         let client = self.cluster.client(read)?;
         say(format_args!("Backing up to {}.", repository.description()));
         if let Some(interval) = self.every {
@@ -72,11 +81,35 @@ impl Options {
 
         let start = if self.full { Start::Empty } else { Start::NewestPoint };
         let mut saver = Saver::load(repository, client, &selection, start, Metrics::default()).await?;
-        let Saved { point, .. } = report(saver.make_point().await?);
+        saver.writer.copy_request = self.copy_request(&copied_again, &saver.manifest)?;
+        let Saved { point, .. } = make_point(&mut saver).await?;
+        warn_of_omitted_topics(&saver, &selection, &mut BTreeSet::new()).await;
         if point.stale_partitions > 0 {
             return Err(Error::failed("The point lacks the new records of some partitions."));
         }
+
+        if let Some(request) = &point.copy_request {
+            say(format_args!(
+                "Copied {} again. Records that the source no longer has leave the store when a prune removes the \
+                 earlier points, and their objects are older than its --min-age.",
+                counted(request.topics.len(), "topic")
+            ));
+            say("A running backup copies them again too, but may first write points with the old records.");
+        }
         Ok(())
+    }
+
+    /// `patterns` are those of `--copy-again`. Each must match a saved topic.
+    fn copy_request(&self, patterns: &[Pattern], manifest: &Manifest) -> Result<Option<CopyRequest>, Error> {
+        let mut topics = BTreeSet::new();
+        for (text, pattern) in self.copy_again.iter().zip(patterns) {
+            let matching: Vec<&String> = manifest.topics.keys().filter(|name| pattern.matches(name)).collect();
+            if matching.is_empty() {
+                return Err(Error::refused(format_args!("No topic of the newest point matches {text}.")));
+            }
+            topics.extend(matching.into_iter().cloned());
+        }
+        Ok((!topics.is_empty()).then(|| CopyRequest { id: rand::random(), topics }))
     }
 
     /// Returns only if the configuration is wrong from the start.
@@ -91,16 +124,17 @@ impl Options {
         let _server = self.metrics_listener.as_ref().map(|address| metrics.serve(address)).transpose()?;
         let mut client = client.fork();
         let mut has_worked = false;
+        let mut omitted = BTreeSet::new();
         loop {
             let loaded = Saver::load(repository, client.fork(), selection, Start::NewestPoint, metrics.clone()).await;
             let error = match loaded {
                 Err(error) => error,
                 Ok(mut saver) => loop {
                     let next = Instant::now() + interval;
-                    match saver.make_point().await {
-                        Ok(saved) => drop(report(saved)),
-                        Err(error) => break error,
+                    if let Err(error) = make_point(&mut saver).await {
+                        break error;
                     }
+                    warn_of_omitted_topics(&saver, selection, &mut omitted).await;
                     // This client knows all brokers, so it outlives the bootstrap servers.
                     client = saver.client().fork();
                     has_worked = true;
@@ -118,7 +152,12 @@ impl Options {
     }
 }
 
-fn report(saved: Saved) -> Saved {
+/// Follows the requests for whole copies, makes a point, and prints it.
+async fn make_point(saver: &mut Saver<'_>) -> Result<Saved, Error> {
+    let stored = saver.writer.catalog().points.values().filter_map(|point| point.copy_request.as_ref());
+    follow(&mut saver.manifest, stored.chain(&saver.writer.copy_request));
+
+    let saved = Box::pin(saver.make_point()).await?;
     let Saved { name, point, bytes } = &saved;
     say(format_args!(
         "Saved the point {name} of {}: {}, {} of new records, {}.",
@@ -127,5 +166,25 @@ fn report(saved: Saved) -> Saved {
         size(*bytes),
         state(point)
     ));
-    saved
+    Ok(saved)
+}
+
+/// Warns if the selection takes only a part of a Streams application. `warned` has the topics of earlier warnings.
+async fn warn_of_omitted_topics(saver: &Saver<'_>, selection: &Selection, warned: &mut BTreeSet<String>) {
+    if selection.included.is_empty() && selection.excluded.is_empty() {
+        return;
+    }
+    // The point is written, so a failure only postpones the warning to the next one.
+    let mut client = saver.client().fork();
+    let Ok(topics) = Box::pin(client.topics(None, false)).await else { return };
+
+    let excluded = topics.keys().map(String::as_str).filter(|name| !selection.includes(name));
+    for (topic, application) in omitted_topics(&saver.manifest, excluded) {
+        if warned.insert(topic.to_owned()) {
+            warn(format_args!(
+                "Warning: the offsets of the Streams application {application} are saved, but its topic {topic} is \
+                 not. After a restore it would lack records. Change --topics or --exclude-topics to include that topic."
+            ));
+        }
+    }
 }

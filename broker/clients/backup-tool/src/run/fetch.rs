@@ -20,6 +20,7 @@ use tokio::time::{Duration, sleep};
 use uuid::Uuid;
 
 use super::brokers::Brokers;
+use super::epochs::read_epoch_ends;
 use super::topics::{Layout, Led, fail};
 use super::writer::Writer;
 use crate::error::Error;
@@ -41,6 +42,8 @@ pub(super) async fn fetch_once(
     manifest: &mut Manifest,
     writer: &mut Writer,
 ) -> Result<bool, Error> {
+    Box::pin(read_epoch_ends(brokers, layout, manifest)).await;
+
     let mut by_leader: BTreeMap<i32, Wanted<'_>> = BTreeMap::new();
     for (name, topic) in &manifest.topics {
         for (led, partition) in

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use kafka_protocol::ResponseError;
 use milena_backup::manifest::{Loss, Manifest};
 use milena_backup::partition::ChainEnd;
+use milena_backup::streams::forget_purged;
 use milena_client::{Client, Error, Isolation, OffsetQuery, TopicPartition, timestamp};
 use milena_protocol::Offset;
 
@@ -22,13 +23,20 @@ pub(super) async fn read_starts(brokers: &mut Brokers, layout: &Layout, manifest
             Some(ChainEnd::Replaced(reason)) => warn(format_args!("Saving {topic}-{index} again, because {reason}.")),
             Some(ChainEnd::Lost(offsets)) => {
                 let (start, end) = (offsets.start, offsets.end);
-                let last = end - 1;
-                warn(format_args!(
-                    "The source deleted the offsets {start} to {last} of {topic}-{index} before they were saved."
-                ));
                 manifest.losses.push(Loss { topic: topic.to_owned(), partition: index, start, end });
             }
         }
+    }
+}
+
+/// Prints the losses of a point, after its group offsets have shown which ones are purges of Kafka Streams.
+pub(super) fn report_losses(manifest: &mut Manifest) {
+    forget_purged(manifest);
+    for Loss { topic, partition, start, end } in &manifest.losses {
+        let last = end - 1;
+        warn(format_args!(
+            "The source deleted the offsets {start} to {last} of {topic}-{partition} before they were saved."
+        ));
     }
 }
 
