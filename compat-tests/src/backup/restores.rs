@@ -169,8 +169,9 @@ pub(super) fn retention(pair: &mut Pair, backup: &Backup<'_>) -> Outcome {
     }
     topics::require_logs(target, ORDERS, &topics::logs(source, ORDERS)?)?;
 
-    let advice = printed.lines().find_map(|line| line.trim().strip_prefix("milena ")).ok_or(&*printed)?;
-    Running::start(Command::new(&target.tools.milena).args(advice.split(' ')))?.succeeds()?;
+    let advice = printed.lines().find(|line| line.ends_with("--only retention")).ok_or(&*printed)?;
+    let script = format!("{} --yes", advice.replacen("milena ", "\"$0\" ", 1));
+    Running::start(Command::new("sh").args(["-c", &script]).arg(&target.tools.milena))?.succeeds()?;
     until_deleted(ORDERS)
 }
 
