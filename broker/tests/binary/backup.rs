@@ -2,6 +2,7 @@
 
 mod chains;
 mod holds;
+mod plan;
 mod settings;
 
 use std::fs::{self, File};
@@ -95,6 +96,11 @@ impl Site {
     }
 }
 
+/// The commands that an output advises.
+fn advised(output: &str) -> Vec<&str> {
+    output.lines().filter(|line| line.starts_with("  milena ")).collect()
+}
+
 fn flip_last_bit(path: &Path) {
     let mut bytes = fs::read(path).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
@@ -161,7 +167,7 @@ fn a_retention_that_has_become_too_short_stops_an_interrupted_restore() {
     // This has the effect that time has on a longer retention.
     site.nodes.run("configs --alter --topic old --add-config retention.ms=1");
     let advice = site.refuses("restore --topics t --as old", "would now delete saved records");
-    assert_eq!(run_line(advice.split_once("restore: ").unwrap().1).code, Some(0), "{advice}");
+    assert_eq!(run_line(advised(&advice)[0]).code, Some(0), "{advice}");
     let restored = site.backup("restore --topics t --as old");
     assert_eq!(site.consume("old", 2), "0=a 1=b ");
     settings::follow(&restored);
@@ -180,7 +186,7 @@ fn an_abandoned_restore_does_not_choose_the_point_of_other_topics() {
     site.refuses(&format!("restore --topics t --point {first}"), "is corrupt");
     flip_last_bit(&site.objects("chunks")[0]);
 
-    site.refuses("restore", &format!("add --point {first}"));
+    site.refuses("restore", &format!("--point {first}"));
     assert!(site.backup("run").contains("0 topics"), "an unfinished topic is not saved");
     site.backup(&format!("restore --point {first}"));
     assert_eq!(site.consume("t", 2), "0=a 1=b ");
@@ -194,9 +200,9 @@ fn the_schemas_can_be_added_to_a_finished_restore() {
     site.backup("run --topics t --schemas-topic ids");
     site.nodes.run("topics --delete --topic t|ids");
 
-    let restored = site.backup("restore");
-    let advice = restored.lines().find_map(|line| line.split_once("repeat the command with ")).unwrap().1;
-    site.backup(&format!("restore {}", advice.trim_end_matches('.')));
+    site.backup("restore --no-schemas");
+    assert!(!site.nodes.run("topics --list").contains("ids"));
+    assert!(site.backup("restore --schemas").contains("No broker runs a schema registry"));
     assert_eq!(site.consume("ids", 1), "0=schema ");
 }
 

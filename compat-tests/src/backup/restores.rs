@@ -183,9 +183,9 @@ pub(super) fn schemas(pair: &mut Pair, backup: &Backup<'_>) -> Outcome {
     backup.save(&pair.source)?;
 
     let restore = command::restore(&pair.target);
-    backup.succeeds(&format!("{restore} --topics orders --as plain"))?;
-    require(topic_names(&pair.target)? == ["plain"], "no schemas without --schemas")?;
-    backup.succeeds(&format!("{restore} --schemas"))?;
+    backup.succeeds(&format!("{restore} --topics orders --as plain --no-schemas"))?;
+    require(topic_names(&pair.target)? == ["plain"], "no schemas with --no-schemas")?;
+    backup.succeeds(&restore)?;
     new.require("/subjects", &json!(["orders-value", "payments-value"]))?;
     for (id, name) in ids.iter().zip(["Order", "Payment"]) {
         let schema = new.get(&format!("/schemas/ids/{id}"))?;

@@ -1,6 +1,7 @@
 //! The options that several commands share, and their values.
 
 use std::collections::BTreeMap;
+use std::fmt::{self, Display};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,7 +21,7 @@ const UNITS_MS: [(&str, u64); 6] =
 /// Parses a properties file.
 pub type ReadProperties = fn(&[u8]) -> Result<BTreeMap<String, String>, String>;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub(crate) struct Cluster {
     /// Brokers of the cluster
     #[arg(long, value_name = "host:port,…")]
@@ -38,19 +39,69 @@ impl Cluster {
         let retries = |cause: &str| warn(format_args!("{}. Trying again.", cause.trim_end_matches('.')));
         Ok(Client::new(Settings::read(&keys)?, addresses(&self.bootstrap_server)?, Servers::Brokers, retries))
     }
+}
 
-    /// The same options, for a command that the user is advised to run.
-    pub(crate) fn as_arguments(&self) -> String {
-        let file = self.command_config.as_ref().map(|file| format!(" --command-config {}", quoted(file)));
-        format!("--bootstrap-server {}{}", quoted(Path::new(&self.bootstrap_server)), file.unwrap_or_default())
+/// A command that the user is advised to run. It is printed alone on a line, and can be pasted into a shell.
+#[derive(Debug, Clone)]
+#[must_use]
+pub(crate) struct CommandLine(String);
+
+impl CommandLine {
+    /// A command of `milena backup`, such as `list`.
+    pub(crate) fn backup(store: &Path, command: &str) -> Self {
+        Self("milena backup".to_owned()).option("--store", store.display()).flag(command)
+    }
+
+    /// Another tool, such as `topics`.
+    pub(crate) fn tool(tool: &str, cluster: &Cluster) -> Self {
+        Self(format!("milena {tool}")).cluster(cluster)
+    }
+
+    pub(crate) fn cluster(self, cluster: &Cluster) -> Self {
+        self.option("--bootstrap-server", &cluster.bootstrap_server)
+            .optional("--command-config", cluster.command_config.as_deref().map(Path::display))
+    }
+
+    pub(crate) fn flag(self, name: &str) -> Self {
+        Self(format!("{} {name}", self.0))
+    }
+
+    pub(crate) fn option(self, name: &str, value: impl Display) -> Self {
+        let value = value.to_string();
+        // A separate word with a dash would be read as an option.
+        let separator = if value.starts_with('-') { '=' } else { ' ' };
+        Self(format!("{} {name}{separator}{}", self.0, quoted(&value)))
+    }
+
+    pub(crate) fn optional(self, name: &str, value: Option<impl Display>) -> Self {
+        match value {
+            Some(value) => self.option(name, value),
+            None => self,
+        }
+    }
+
+    /// An option with commas between its values. It is left out if there are none.
+    pub(crate) fn list(self, name: &str, values: &[String]) -> Self {
+        if values.is_empty() { self } else { self.option(name, values.join(",")) }
+    }
+}
+
+impl Display for CommandLine {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "  {}", self.0)
     }
 }
 
 /// A word for a shell.
-fn quoted(word: &Path) -> String {
-    let word = word.to_string_lossy();
-    let is_plain = word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./:,".contains(&byte));
-    if is_plain { word.into_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+fn quoted(word: &str) -> String {
+    let is_plain = word.starts_with(|it| it != '=')
+        && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./:,=".contains(&byte));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
+
+/// A regular expression that matches only this topic name.
+pub(crate) fn exactly(topic: &str) -> String {
+    topic.replace('.', r"\.")
 }
 
 pub(crate) fn properties(file: &Path, read: ReadProperties) -> Result<BTreeMap<String, String>, Error> {
@@ -89,6 +140,17 @@ mod tests {
         assert_eq!(duration("14d"), Ok(Duration::from_hours(14 * 24)));
         assert_eq!(duration("500ms"), Ok(Duration::from_millis(500)));
         assert!(["14", "d", "-1d", "1.5h", "99999999999w"].iter().all(|text| duration(text).is_err()));
+    }
+
+    #[test]
+    fn a_shell_passes_the_values_of_an_advised_command_unchanged() {
+        let line = CommandLine::backup(Path::new("my store"), "restore")
+            .list("--topics", &[exactly("a.b"), "c.*".to_owned()])
+            .list("--exclude-topics", &[])
+            .option("--groups", "it's $HOME")
+            .option("--as", "-a");
+        let words = r"--store 'my store' restore --topics 'a\.b,c.*' --groups 'it'\''s $HOME' --as=-a";
+        assert_eq!(line.to_string(), format!("  milena backup {words}"));
     }
 
     #[test]

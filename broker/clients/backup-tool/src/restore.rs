@@ -1,144 +1,91 @@
 //! `milena backup restore`. It may be killed at any step, and the same command then continues.
 //!
-//! The order is ACLs, topics, group offsets and records. Only then do the topics serve clients, so that damage in any
-//! chunk leaves all of them closed.
+//! The order is ACLs, schemas, topics, group offsets, records and quotas. Only then do the topics serve clients, the
+//! schemas topic first. So damage in any chunk leaves all of them closed.
 
+mod advice;
 mod copy;
+mod denials;
+mod existing;
 mod groups;
+mod options;
 mod plan;
+mod point;
+mod schemas;
+mod select;
+mod settings;
+mod space;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
-use clap::Args;
-use milena_backup::catalog::{Catalog, Refusal};
+use milena_backup::catalog::Point;
 use milena_backup::chunk::Chunk;
 use milena_backup::manifest::{Manifest, Needs};
 use milena_backup::object::Name;
 use milena_backup::restore::Replay;
 use milena_client::Client;
-use milena_client::restore::{self, State};
-use milena_protocol::Timestamp;
+use milena_client::restore::State;
 use milena_utils::text::counted;
 
-use crate::acls;
 use crate::error::Error;
-use crate::options::{Cluster, ReadProperties, time};
-use crate::output::{self, Progress, say};
+use crate::list::state;
+use crate::options::ReadProperties;
+use crate::output::{Progress, say, time};
 use crate::repository::Repository;
+pub(crate) use options::Options;
+use options::Part;
 use plan::Plan;
 
-#[derive(Debug, Args)]
-pub(crate) struct Options {
-    #[command(flatten)]
-    cluster: Cluster,
-    /// Restore the newest point at or before this time, such as 2027-01-04T09:30Z; by default the newest point
-    #[arg(long, value_name = "time", value_parser = time)]
-    at: Option<Timestamp>,
-    /// Restore the point with this name
-    #[arg(long, value_name = "name", conflicts_with = "at", value_parser = point_name)]
-    point: Option<Name>,
-    /// The topics to restore, as regular expressions; by default all
-    #[arg(long, value_name = "regex,…", value_delimiter = ',')]
-    topics: Vec<String>,
-    /// Give the one selected topic this name
-    #[arg(long = "as", value_name = "topic", requires = "topics", conflicts_with_all = ["acls", "schemas"])]
-    new_name: Option<String>,
-    /// Also create the saved ACLs that the cluster lacks
-    #[arg(long)]
-    acls: bool,
-    /// Also restore the schema registry's topic
-    #[arg(long)]
-    schemas: bool,
-    /// Do not restore group offsets
-    #[arg(long)]
-    no_groups: bool,
-    /// Restore a topic without its schema validation if the cluster cannot validate it
-    #[arg(long)]
-    allow_unvalidated: bool,
-    /// By default the saved one, or the number of running brokers if that is smaller
-    #[arg(long, value_name = "count", value_parser = clap::value_parser!(i16).range(1..))]
-    replication_factor: Option<i16>,
-    /// Print the plan, and change nothing
-    #[arg(long)]
-    dry_run: bool,
-}
-
-fn point_name(text: &str) -> Result<Name, String> {
-    Name::parse(text).ok_or_else(|| "expected a name that milena backup list prints".to_owned())
-}
-
 impl Options {
-    pub(crate) async fn run(&self, repository: &Repository, read: ReadProperties) -> Result<(), Error> {
-        let client = &mut self.cluster.client(read)?;
+    pub(crate) async fn run(&self, repository: &Repository, store: &Path, read: ReadProperties) -> Result<(), Error> {
+        let options = &Self { store: store.to_owned(), ..self.clone() };
+        let client = &mut options.cluster.client(read)?;
         let catalog = repository.catalog().await?;
-        let name = self.choose(repository, &catalog)?;
-        let mut plan = Box::pin(Plan::new(self, repository, &catalog, name, client)).await?;
+        let (name, manifest) = Box::pin(point::choose(options, repository, &catalog)).await?;
+        if !options.only.is_empty() {
+            show_point(name, &catalog.points[&name]);
+            return Box::pin(settings::restore_only(options, name, &manifest, client)).await;
+        }
+
+        let mut plan = Box::pin(Plan::new(options, repository, &catalog, (name, manifest), client)).await?;
         plan.show();
-        if self.dry_run {
+        if options.dry_run {
+            plan.left_out.iter().for_each(say);
             say("This was a dry run. Nothing was changed.");
             return Ok(());
         }
 
         let topics = counted(plan.topics.iter().filter(|topic| topic.status.state != State::Finished).count(), "topic");
-        Box::pin(execute(&mut plan, repository, client)).await.map_err(|error| {
-            error.and(
-                "No client can use an unfinished topic. When the cause is removed, the same command \
-                 continues. To give up or to choose another point, delete the topics.",
-            )
-        })?;
-        say(format_args!("Restored {topics} as of {}.", output::time(plan.point.time_ms)));
-        plan.show_retention(&self.cluster);
-        Ok(())
-    }
-
-    fn choose(&self, repository: &Repository, catalog: &Catalog) -> Result<Name, Error> {
-        if let Some(name) = self.point {
-            if catalog.unreadable_points().any(|it| it == name) {
-                return Err(repository.explain(catalog, Refusal::Unreadable(name)));
-            }
-            let listed = catalog.listed().any(|(it, _)| it == name).then_some(name);
-            return listed.ok_or_else(|| Error::refused(format_args!("The backup has no point {name}.")));
+        if let Err(error) = Box::pin(execute(&mut plan, repository, client)).await {
+            let advice = "No client can use an unfinished topic. To give up or to choose another point, delete the \
+                topics of the plan. When the cause is removed, this command continues:";
+            return Err(error.and(advice).line(options.at_point(plan.name).command()));
         }
-
-        match (catalog.at(self.at.unwrap_or(Timestamp::MAX)), catalog.listed().next().zip(self.at)) {
-            (Ok((name, _)), _) => Ok(name),
-            (Err(Refusal::NoPoint), Some(((_, oldest), at))) => Err(Error::refused(format_args!(
-                "The backup has no point at or before {}. Its oldest point is of {}.",
-                output::time(at),
-                output::time(oldest.time_ms)
-            ))),
-            (Err(refusal @ Refusal::NoPoint), None) => Err(repository.explain(catalog, refusal)),
-            (Err(refusal), _) => Err(repository.explain(catalog, refusal).and("Choose another point with --point.")),
-        }
+        say(format_args!("Restored {topics} as of {}.", time(plan.point.time_ms)));
+        plan.left_out.iter().for_each(say);
+        let outcome = plan.settings.finish();
+        plan.applications.iter().for_each(say);
+        outcome
     }
 }
 
+fn show_point(name: Name, point: &Point) {
+    say(format_args!("The point {name} of {}: {}.", time(point.time_ms), state(point)));
+}
+
 async fn execute(plan: &mut Plan, repository: &Repository, client: &mut Client) -> Result<(), Error> {
-    if !plan.acls.is_empty() {
-        acls::create(client, &plan.acls).await?;
+    // Every broker applies the metadata in order, so it has the ACLs before it has a topic.
+    Box::pin(plan.settings.create_acls(client)).await?;
+    if let Some(addition) = &plan.added_schemas {
+        Box::pin(addition.write(client)).await?;
     }
-    let mut progress = Progress::new();
-    let count = plan.topics.len();
-    for (done, topic) in plan.topics.iter_mut().enumerate() {
-        progress.show(|| format!("Created {done} of {count} topics."));
-        let planned = std::mem::replace(&mut topic.status, restore::begin(client, &topic.new).await?).state;
-        // Consumers may have committed since then, so the planned offsets are no longer safe.
-        if planned != topic.status.state && topic.status.state != State::Restoring {
-            return Err(Error::refused(format_args!("Another process has restored {} meanwhile.", topic.new.name)));
-        }
-    }
-    plan.groups.commit(client).await?;
-
-    let mut unfilled: Vec<_> = plan.topics.iter_mut().filter(|topic| topic.status.state == State::Restoring).collect();
-    copy::fill(&mut unfilled, repository, client).await?;
-
-    // Schemas are served before the records that need them.
-    plan.topics.sort_by_key(|topic| !topic.has_schemas);
-    for (done, topic) in plan.topics.iter().enumerate().filter(|(_, topic)| topic.status.state != State::Finished) {
-        progress.show(|| format!("Finished {done} of {count} topics."));
-        restore::finish(client, &topic.target(), topic.replay.ranges().map(|(_, saved)| saved.end).collect()).await?;
-    }
-    Ok(())
+    Box::pin(copy::create(&mut plan.topics, client)).await?;
+    Box::pin(plan.settings.commit_offsets(client)).await?;
+    Box::pin(copy::fill(&mut plan.topics, repository, client)).await?;
+    // An earlier quota would throttle the restore.
+    Box::pin(plan.settings.set_quotas(client)).await?;
+    Box::pin(copy::open(&plan.topics, client)).await
 }
 
 /// Reads the indexes, and checks that they have all offsets of these topics.

@@ -5,12 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::manifest::Manifest;
+use milena_protocol::streams_topic::StreamsTopic;
 
-const CHANGELOG: &str = "-changelog";
-/// The last two belong to joins by a foreign key.
-const INTERNAL: [&str; 4] =
-    [CHANGELOG, "-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
+use crate::manifest::Manifest;
 
 /// The applications that a restore sets back, in whole or in part.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -42,18 +39,18 @@ impl Applications {
 
         let mut applications = Self::default();
         let mut internal: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        for name in manifest.topics.keys().filter(|name| INTERNAL.iter().any(|suffix| name.ends_with(suffix))) {
+        for name in manifest.topics.keys().filter(|name| StreamsTopic::of(name).is_some()) {
             // The longest id wins, because that of another group may be a prefix of it.
             match name.rmatch_indices('-').map(|(end, _)| &name[..end]).find(|id| inputs.contains_key(id)) {
                 Some(id) => internal.entry(id).or_default().push(name),
-                None if name.ends_with(CHANGELOG) && restored.contains(name.as_str()) => {
+                None if is_changelog(name) && restored.contains(name.as_str()) => {
                     applications.other_changelogs.push(name.clone());
                 }
                 None => {}
             }
         }
 
-        internal.retain(|_, topics| topics.iter().any(|name| name.ends_with(CHANGELOG)));
+        internal.retain(|_, topics| topics.iter().any(|name| is_changelog(name)));
         for (id, topics) in internal {
             let (set_inputs, other_inputs): (Vec<&str>, Vec<&str>) = inputs[id]
                 .iter()
@@ -72,6 +69,10 @@ impl Applications {
         }
         applications
     }
+}
+
+fn is_changelog(topic: &str) -> bool {
+    StreamsTopic::of(topic) == Some(StreamsTopic::Changelog)
 }
 
 #[cfg(test)]

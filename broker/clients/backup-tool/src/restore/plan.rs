@@ -3,23 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_backup::catalog::{Catalog, Point};
-use milena_backup::manifest::{Acl, Manifest, Topic};
+use milena_backup::manifest::{Manifest, Topic};
 use milena_backup::object::Name;
-use milena_backup::restore::{NO_LIMIT, Replay, restore_id};
-use milena_client::ResponseError;
+use milena_backup::restore::{NO_LIMIT, Replay};
 use milena_client::restore::{self, NewTopic, State, Status, Target};
-use milena_client::{Client, pattern::Pattern};
+use milena_client::{Client, ResponseError};
 use milena_mirror::validation;
-use milena_protocol::Timestamp;
 use milena_utils::text::{counted, size};
 
-use super::groups::Groups;
-use super::{Options, replays};
-use crate::acls;
+use super::existing::Existing;
+use super::schemas::{Addition, Saved, Schemas, with_way_out};
+use super::select::{Selection, probe};
+use super::settings::Settings;
+use super::{Options, advice, denials, replays, show_point, space};
 use crate::error::Error;
-use crate::list::state;
-use crate::options::{Cluster, patterns};
-use crate::output::{Progress, now, say, some, time};
+use crate::options::CommandLine;
+use crate::output::{now, say, some};
 use crate::repository::Repository;
 
 /// How many earlier points are tried as the one of an interrupted restore.
@@ -27,24 +26,29 @@ const EARLIER_POINTS_MAX: usize = 500;
 
 #[derive(Debug)]
 pub(super) struct Plan {
-    name: Name,
+    pub(super) name: Name,
     pub(super) point: Point,
+    /// The schemas topic comes first.
     pub(super) topics: Vec<PlannedTopic>,
-    pub(super) groups: Groups,
-    /// The ACLs to create.
-    pub(super) acls: Vec<Acl>,
+    pub(super) added_schemas: Option<Box<Addition>>,
+    pub(super) settings: Settings,
     notes: Vec<String>,
+    /// Lines about the saved ACLs and quotas that are not restored.
+    pub(super) left_out: Vec<String>,
+    /// Lines about the state of applications that outlives the restore.
+    pub(super) applications: Vec<String>,
 }
 
 #[derive(Debug)]
 pub(super) struct PlannedTopic {
+    pub(super) saved_name: String,
     pub(super) saved: Topic,
     pub(super) new: NewTopic,
     pub(super) status: Status,
     pub(super) replay: Replay,
     pub(super) has_schemas: bool,
     /// The retention keys that are -1 for now, with their saved values. `None` stands for the cluster's default.
-    suspended: BTreeMap<&'static str, Option<String>>,
+    pub(super) suspended: BTreeMap<&'static str, Option<String>>,
 }
 
 impl Plan {
@@ -52,61 +56,67 @@ impl Plan {
         options: &Options,
         repository: &Repository,
         catalog: &Catalog,
-        mut name: Name,
+        (chosen, mut manifest): (Name, Manifest),
         client: &mut Client,
     ) -> Result<Self, Error> {
-        let mut manifest = repository.manifest(&catalog.points[&name].manifest).await?;
-        let mut selected = select(options, repository, catalog, &manifest).await?;
-        let earlier = interrupted(options, catalog, name, &selected, client).await?;
-        if let Some(earlier) = earlier {
-            name = earlier;
-            manifest = repository.manifest(&catalog.points[&name].manifest).await?;
-            selected = select(options, repository, catalog, &manifest).await?;
+        let registry = registry_topic(options, &manifest, client).await?;
+        let mut selection = Selection::new(options, &mut manifest, registry.as_ref())?;
+        let name = interrupted(options, catalog, &manifest, &selection, client).await?.unwrap_or(chosen);
+        let point = catalog.points[&name].clone();
+        if name != chosen {
+            manifest = repository.manifest(&point.manifest).await?;
+            selection = Selection::new(options, &mut manifest, registry.as_ref())?;
         }
+        let (manifest, pinned) = (&manifest, &options.at_point(name));
 
-        let brokers = client.operation("metadata", async |client| Ok(client.cluster().await?.nodes.len())).await?;
-        let mut topics = Vec::new();
-        let mut progress = Progress::new();
-        for (topic, replay) in replays(repository, &manifest, selected.iter().map(String::as_str)).await? {
-            progress.show(|| format!("Checked {} of {} topics.", topics.len(), selected.len()));
-            let saved = manifest.topics[topic].clone();
-            let fitting = saved.replication_factor.min(i16::try_from(brokers).unwrap_or(i16::MAX));
-            let new = NewTopic {
-                partitions: saved.partitions.len() as i32,
-                replication_factor: options.replication_factor.unwrap_or(fitting),
-                ..new_topic(options, name, topic)
-            };
-            topics.push(PlannedTopic::new(saved, new, replay, topic == manifest.schemas_topic, options, client).await?);
-        }
-        let acls = if options.acls { missing_acls(&manifest, client).await? } else { Vec::new() };
-        refuse_finished(&topics, &acls)?;
-        if earlier.is_some() {
-            let begun = topics.iter().filter(|topic| topic.status.state != State::Absent).map(|topic| &topic.new.name);
-            let message =
-                format!("The unfinished restore of {} is not of the newest point, but of {name}.", some(begun));
-            if topics.iter().any(|topic| topic.status.state == State::Absent) {
-                let advice = format!(
-                    "To restore all topics from that point, add --point {name}. Otherwise delete the unfinished topics."
-                );
-                return Err(Error::Refused(message).and(advice));
+        let schemas_name = selection.schemas.as_ref().map(|_| manifest.schemas_topic.as_str());
+        let mut replays =
+            replays(repository, manifest, selection.topics.keys().map(String::as_str).chain(schemas_name)).await?;
+        let (mut wanted, mut added_schemas, mut notes) = (Vec::new(), None, Vec::new());
+        if let Some(topic) = selection.schemas.as_deref() {
+            let replay = replays.remove(manifest.schemas_topic.as_str()).expect("its replay was read");
+            let saved = Saved { point: name, cluster_id: &point.cluster_id, manifest, replay, topic };
+            match Box::pin(Schemas::plan(options, saved, repository, client)).await? {
+                Schemas::Restore(replay) => {
+                    wanted.push(Wanted { saved_name: &manifest.schemas_topic, name: topic, replay, has_schemas: true });
+                    if registry.is_none() {
+                        notes.push(format!("No broker runs a schema registry. Configure one with the topic {topic}."));
+                    }
+                }
+                Schemas::Add(addition) => added_schemas = Some(addition),
+                Schemas::Keep(note) => notes.push(note),
             }
-            say(message);
+        }
+        for (saved_name, replay) in replays {
+            wanted.push(Wanted { saved_name, name: &selection.topics[saved_name], replay, has_schemas: false });
+        }
+        if wanted.is_empty() && added_schemas.is_none() && !options.acls && !options.quotas {
+            return Err(Error::refused(
+                "The selection has no topic to restore. Select others with --topics, or an earlier point with --at.",
+            ));
         }
 
-        let groups = if options.no_groups { Groups::default() } else { Groups::plan(options, &topics, client).await? };
-        let mut notes = notes(options, name, &manifest, &topics);
-        if acls.iter().any(acls::denies_group) {
-            notes.push(
-                "Warning: the point has DENY ACLs for groups. They apply only if the brokers of this cluster have \
-                 sasl.oauthbearer.groups.claim.name."
-                    .to_owned(),
-            );
+        let topics = Box::pin(plan_topics(pinned, name, manifest, wanted, client)).await?;
+        if name != chosen {
+            check_continued(pinned, name, &topics)?;
         }
-        Ok(Self { name, point: catalog.points[&name].clone(), topics, groups, acls, notes })
+        let settings = Box::pin(Settings::plan(options, name, manifest, &topics, client)).await?;
+        let has_other_work = settings.has_work() || added_schemas.is_some();
+        if let Some(finished) = finished(pinned, manifest, &topics, has_other_work) {
+            return Err(finished.refusal(", from a finished restore of this point", client).await);
+        }
+
+        notes.extend(topics.iter().flat_map(PlannedTopic::notes));
+        notes.extend(denials::check(options, name, manifest, &topics, client).await?);
+        notes.extend(Box::pin(space::check(&topics, client)).await?);
+        let restored: BTreeSet<&str> = topics.iter().map(|topic| topic.saved_name.as_str()).collect();
+        let (left_out, applications) =
+            (advice::left_out(pinned, manifest), advice::streams(pinned, manifest, &restored)?);
+        Ok(Self { name, point, topics, added_schemas, settings, notes, left_out, applications })
     }
 
     pub(super) fn show(&self) {
-        say(format_args!("The point {} of {}: {}.", self.name, time(self.point.time_ms), state(&self.point)));
+        show_point(self.name, &self.point);
         for PlannedTopic { saved, new, status, replay, .. } in &self.topics {
             let action = match status.state {
                 State::Absent => "Create",
@@ -117,48 +127,83 @@ impl Plan {
             let replicas = counted(new.replication_factor as usize, "replica");
             say(format_args!("{action} the topic {}: {partitions}, {replicas}, {size}.", new.name));
         }
-        self.groups.show();
-        if !self.acls.is_empty() {
-            say(format_args!("Create {}.", counted(self.acls.len(), "ACL")));
+        if let Some(addition) = &self.added_schemas {
+            say(format_args!("Add the saved schemas to {}. Its registry is read-only meanwhile.", addition.topic));
         }
+        self.settings.show();
         self.notes.iter().for_each(say);
-    }
-
-    /// Prints the commands that set the saved retention again.
-    pub(super) fn show_retention(&self, cluster: &Cluster) {
-        let suspended: Vec<_> = self.topics.iter().filter(|topic| !topic.suspended.is_empty()).collect();
-        if !suspended.is_empty() {
-            say("The saved retention would delete restored records, so it is off. To set it again, run:");
-        }
-        for topic in suspended {
-            let added =
-                topic.suspended.iter().filter_map(|(key, value)| Some(format!("{key}={}", value.as_ref()?.trim())));
-            let deleted = topic.suspended.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| (*key).to_owned());
-            let lists = [("--add-config", added.collect::<Vec<_>>()), ("--delete-config", deleted.collect())];
-            let changes = lists.into_iter().filter(|(_, list)| !list.is_empty());
-            let changes: Vec<String> = changes.map(|(option, list)| format!("{option} {}", list.join(","))).collect();
-            let (cluster, name) = (cluster.as_arguments(), &topic.new.name);
-            say(format_args!("  milena configs {cluster} --alter --topic {name} {}", changes.join(" ")));
-        }
     }
 }
 
-impl PlannedTopic {
-    async fn new(
-        saved: Topic,
-        mut new: NewTopic,
-        replay: Replay,
-        has_schemas: bool,
-        options: &Options,
-        client: &mut Client,
-    ) -> Result<Self, Error> {
-        // Without configs, the plan of a new topic shows the cluster's defaults.
-        let mut status = restore::plan(client, &new).await.map_err(with_advice)?;
-        let mut configs = replay.configs(&saved, &status.configs, now());
-        new.configs = configs.values;
-        if status.state == State::Absent {
-            status = restore::plan(client, &new).await.map_err(with_advice)?;
+/// A saved topic, before the cluster has been asked about it.
+struct Wanted<'a> {
+    saved_name: &'a str,
+    name: &'a str,
+    replay: Replay,
+    has_schemas: bool,
+}
+
+/// Asks the cluster about all topics at once: for its defaults, and then whether it accepts the configs.
+async fn plan_topics(
+    options: &Options,
+    point: Name,
+    manifest: &Manifest,
+    wanted: Vec<Wanted<'_>>,
+    client: &mut Client,
+) -> Result<Vec<PlannedTopic>, Error> {
+    let brokers = client.operation("metadata", async |client| Ok(client.cluster().await?.nodes.len())).await?;
+    let brokers = i16::try_from(brokers).unwrap_or(i16::MAX);
+    let bare = wanted.iter().map(|topic| {
+        let saved = &manifest.topics[topic.saved_name];
+        NewTopic {
+            partitions: saved.partitions.len() as i32,
+            replication_factor: options.replication_factor.unwrap_or(saved.replication_factor.min(brokers)),
+            ..probe(point, topic.saved_name, topic.name)
         }
+    });
+    let bare: Vec<NewTopic> = bare.collect();
+    let statuses = restore::plan(client, &bare).await?;
+
+    let (mut topics, mut existing) = (Vec::new(), Vec::new());
+    for ((topic, mut new), status) in wanted.into_iter().zip(bare).zip(statuses) {
+        let Wanted { saved_name, replay, has_schemas, .. } = topic;
+        let status = match status {
+            Err(error) if error.is(ResponseError::TopicAlreadyExists) && !has_schemas => {
+                existing.push(saved_name);
+                continue;
+            }
+            status => status.map_err(|error| refusal(error, has_schemas))?,
+        };
+        let saved = manifest.topics[saved_name].clone();
+        let configs = replay.configs(&saved, &status.configs, now());
+        new.configs = configs.values;
+        let (saved_name, suspended) = (saved_name.to_owned(), configs.suspended);
+        topics.push(PlannedTopic { saved_name, saved, new, status, replay, has_schemas, suspended });
+    }
+    if !existing.is_empty() {
+        let has_others = topics.iter().any(|topic| !topic.has_schemas && topic.status.state != State::Finished);
+        return Err(Existing { options, manifest, topics: existing, has_others }.refusal("", client).await);
+    }
+
+    let absent: Vec<&mut PlannedTopic> =
+        topics.iter_mut().filter(|topic| topic.status.state == State::Absent).collect();
+    let configured: Vec<NewTopic> = absent.iter().map(|topic| topic.new.clone()).collect();
+    for (topic, status) in absent.into_iter().zip(restore::plan(client, &configured).await?) {
+        topic.status = status.map_err(|error| refusal(error, topic.has_schemas))?;
+    }
+    for topic in &mut topics {
+        topic.check_configs(options)?;
+    }
+    Ok(topics)
+}
+
+fn refusal(error: milena_client::Error, has_schemas: bool) -> Error {
+    if has_schemas { with_way_out(error.into()) } else { error.into() }
+}
+
+impl PlannedTopic {
+    fn check_configs(&mut self, options: &Options) -> Result<(), Error> {
+        let Self { new, status, suspended, .. } = self;
         if let Some(reason) = validation::drop_if_refused(&mut new.configs, &status.refused_configs)
             && !options.allow_unvalidated
         {
@@ -168,18 +213,18 @@ impl PlannedTopic {
 
         // Records may have grown too old since an interrupted restore began. Once a topic finishes, retention runs anyway.
         let is_off = |key: &str| status.configs.get(key).is_none_or(|value| value == NO_LIMIT);
-        if let Some(key) = configs.suspended.keys().find(|key| !is_off(key))
+        if let Some(key) = suspended.keys().find(|key| !is_off(key))
             && status.state == State::Restoring
         {
-            return Err(Error::refused(format_args!(
-                "{key} would now delete saved records of {0}. Turn it off, and repeat the restore: milena configs {1} \
-                 --alter --topic {0} --add-config {key}={NO_LIMIT}",
-                new.name,
-                options.cluster.as_arguments()
-            )));
+            let turn_off = CommandLine::tool("configs", &options.cluster)
+                .flag("--alter")
+                .option("--topic", &new.name)
+                .option("--add-config", format_args!("{key}={NO_LIMIT}"));
+            let message = format!("{key} would now delete saved records of {}. Turn it off, and continue:", new.name);
+            return Err(Error::Refused(message).line(turn_off).line(options.command()));
         }
-        configs.suspended.retain(|key, _| is_off(key));
-        Ok(Self { saved, new, status, replay, has_schemas, suspended: configs.suspended })
+        suspended.retain(|key, _| is_off(key));
+        Ok(())
     }
 
     pub(super) fn target(&self) -> Target {
@@ -220,148 +265,68 @@ impl PlannedTopic {
     }
 }
 
-/// A topic of one partition, which is enough to ask for the state of its restore.
-fn new_topic(options: &Options, point: Name, topic: &str) -> NewTopic {
-    NewTopic {
-        name: options.new_name.as_deref().unwrap_or(topic).to_owned(),
-        restore_id: restore_id(point, topic),
-        partitions: 1,
-        replication_factor: 1,
-        configs: BTreeMap::new(),
+/// The topic of the cluster's schema registry, if a broker runs one.
+async fn registry_topic(options: &Options, manifest: &Manifest, client: &mut Client) -> Result<Option<String>, Error> {
+    if options.no_schemas {
+        return Ok(None);
     }
+    let mut topics = client.operation("restoreTopic", async |client| client.schema_topics().await).await?;
+    Ok(topics.take(&manifest.schemas_topic).or_else(|| topics.pop_first()))
 }
 
-/// The saved topics that the options name. The schemas need `--schemas`, or their exact name.
-async fn select(
-    options: &Options,
-    repository: &Repository,
-    catalog: &Catalog,
-    manifest: &Manifest,
-) -> Result<BTreeSet<String>, Error> {
-    let schemas = &manifest.schemas_topic;
-    let mut selected = BTreeSet::new();
-    if options.topics.is_empty() {
-        selected.extend(manifest.topics.keys().filter(|name| *name != schemas).cloned());
-    }
-    for (text, pattern) in options.topics.iter().zip(patterns(&options.topics)?) {
-        // A name with a dot must not select another topic as well.
-        let is_name = manifest.topics.contains_key(text);
-        let is_selected =
-            |name: &&String| if is_name { *name == text } else { *name != schemas && pattern.matches(name) };
-        let matching: Vec<&String> = manifest.topics.keys().filter(is_selected).collect();
-        if matching.is_empty() {
-            let error = Error::refused(format_args!("The point has no topic that matches '{text}'."));
-            return Err(match newest_with(repository, catalog, &pattern).await {
-                Some(time_ms) => {
-                    error.and(format_args!("To use the last point that has it, add --at {}", time(time_ms)))
-                }
-                None => error,
-            });
-        }
-        selected.extend(matching.into_iter().cloned());
-    }
-
-    if options.schemas {
-        if !manifest.topics.contains_key(schemas) {
-            return Err(Error::refused(format_args!(
-                "The point has no schemas, because it lacks the topic {schemas}."
-            )));
-        }
-        selected.insert(schemas.clone());
-    }
-    if options.new_name.is_some() && selected.len() > 1 {
-        return Err(Error::refused(format_args!("--as needs one topic, but --topics selects {}.", some(&selected))));
-    }
-    if selected.is_empty() && !options.acls {
-        return Err(Error::refused("The point has no topic. Choose an earlier one with --at."));
-    }
-    Ok(selected)
-}
-
-/// The time of the newest point with a matching topic.
-async fn newest_with(repository: &Repository, catalog: &Catalog, pattern: &Pattern) -> Option<Timestamp> {
-    let mut progress = Progress::new();
-    let mut seen = BTreeSet::new();
-    for (_, point) in catalog.listed().rev().filter(|(_, point)| seen.insert(point.manifest.name)) {
-        progress.show(|| format!("Looking for the topic in the point of {}.", time(point.time_ms)));
-        if repository.manifest(&point.manifest).await.ok()?.topics.keys().any(|name| pattern.matches(name)) {
-            return Some(point.time_ms);
-        }
-    }
-    None
-}
-
-/// The earlier point of an unfinished restore. A running backup may have written new points since that command began.
+/// The point of an unfinished restore. A running backup may have written new points since that command began.
 async fn interrupted(
     options: &Options,
     catalog: &Catalog,
-    chosen: Name,
-    selected: &BTreeSet<String>,
+    manifest: &Manifest,
+    selection: &Selection,
     client: &mut Client,
 ) -> Result<Option<Name>, Error> {
     if options.point.is_some() || options.at.is_some() {
         return Ok(None);
     }
-    let mut points = catalog.listed().rev().map(|(name, _)| name).take(EARLIER_POINTS_MAX).peekable();
-    for topic in selected {
-        // The first topic that exists decides the point. If it is finished, a later topic must be unfinished.
-        while let Some(name) = points.peek().copied() {
-            match restore::plan(client, &new_topic(options, name, topic)).await.map(|status| status.state) {
-                Err(error) if error.is(ResponseError::TopicAlreadyExists) => _ = points.next(),
-                Ok(State::Restoring | State::Finishing) => return Ok((name != chosen).then_some(name)),
-                Ok(State::Absent | State::Finished) => break,
-                Err(error) => return Err(error.into()),
-            }
+    let unfinished = client.operation("restoreTopic", async |client| client.unfinished_restores().await).await?;
+    let schemas = selection.schemas.as_ref().map(|name| (&manifest.schemas_topic, name));
+    let Some((saved_name, name)) = selection.topics.iter().chain(schemas).find(|(_, name)| unfinished.contains(*name))
+    else {
+        return Ok(None);
+    };
+    for (point, _) in catalog.listed().rev().take(EARLIER_POINTS_MAX) {
+        match restore::plan(client, &[probe(point, saved_name, name)]).await?.remove(0) {
+            Ok(_) => return Ok(Some(point)),
+            Err(error) if error.is(ResponseError::TopicAlreadyExists) => {}
+            Err(error) => return Err(error.into()),
         }
     }
     Ok(None)
 }
 
+/// An unfinished restore of an earlier point continues, but does not choose the point of other topics.
+fn check_continued(options: &Options, point: Name, topics: &[PlannedTopic]) -> Result<(), Error> {
+    let begun = topics.iter().filter(|topic| topic.status.state != State::Absent).map(|topic| &topic.new.name);
+    let message = format!("The unfinished restore of {} is not of the newest point, but of {point}.", some(begun));
+    if topics.iter().any(|topic| topic.status.state == State::Absent) {
+        let advice = "Delete the unfinished topics. Or, to restore all topics from that point, run:";
+        return Err(Error::Refused(message).and(advice).line(options.command()));
+    }
+    say(message);
+    Ok(())
+}
+
 /// A restore finishes its first topic only after it has created all. So finished topics count as existing ones, unless
-/// the command continues that restore, or adds its schemas or ACLs.
-fn refuse_finished(topics: &[PlannedTopic], acls: &[Acl]) -> Result<(), Error> {
-    let is_finished = |topic: &PlannedTopic| topic.status.state == State::Finished;
-    let creates_topics = topics.iter().any(|topic| topic.status.state == State::Absent && !topic.has_schemas);
-    let has_work = !acls.is_empty() || !topics.iter().all(is_finished);
-    if !topics.iter().any(is_finished) || has_work && !creates_topics {
-        return Ok(());
+/// the command continues that restore, or adds its schemas, ACLs or quotas.
+fn finished<'a>(
+    options: &'a Options,
+    manifest: &'a Manifest,
+    topics: &'a [PlannedTopic],
+    has_other_work: bool,
+) -> Option<Existing<'a>> {
+    let is_finished = |topic: &&PlannedTopic| topic.status.state == State::Finished;
+    let finished: Vec<&str> = topics.iter().filter(is_finished).map(|topic| topic.saved_name.as_str()).collect();
+    let has_others = topics.iter().any(|topic| topic.status.state == State::Absent && !topic.has_schemas);
+    let has_work = has_other_work || finished.len() < topics.len();
+    if finished.is_empty() || (has_work && !has_others) {
+        return None;
     }
-    let finished = topics.iter().filter(|topic| topic.status.state == State::Finished).map(|topic| &topic.new.name);
-    Err(Error::refused(format_args!(
-        "The cluster already has {}, from a finished restore of this point. Nothing was changed. Select other topics with \
-         --topics.",
-        some(finished)
-    )))
-}
-
-fn with_advice(error: milena_client::Error) -> Error {
-    if error.is(ResponseError::TopicAlreadyExists) {
-        let advice = "Nothing was changed. Select other topics with --topics, or give this one a new name with --as.";
-        return Error::refused(error).and(advice);
-    }
-    error.into()
-}
-
-async fn missing_acls(manifest: &Manifest, client: &mut Client) -> Result<Vec<Acl>, Error> {
-    let Some(saved) = &manifest.acls else {
-        return Err(Error::refused(
-            "The point has no ACLs. The source had no authorizer, or the backup lacked the permission Describe on the cluster.",
-        ));
-    };
-    let present =
-        acls::describe(client).await.map_err(|error| Error::from(error).and("The ACLs cannot be restored."))?;
-    Ok(saved.iter().filter(|acl| present.binary_search(acl).is_err()).cloned().collect())
-}
-
-fn notes(options: &Options, point: Name, manifest: &Manifest, topics: &[PlannedTopic]) -> Vec<String> {
-    let mut notes: Vec<String> = topics.iter().flat_map(PlannedTopic::notes).collect();
-    if options.topics.is_empty() && !options.schemas && manifest.topics.contains_key(&manifest.schemas_topic) {
-        notes.push(format!(
-            "The point has schemas. To restore them, repeat the command with --point {point} --schemas."
-        ));
-    }
-    if options.topics.is_empty() && !options.acls && manifest.acls.as_ref().is_some_and(|acls| !acls.is_empty()) {
-        notes.push(format!("The point has ACLs. To restore them, repeat the command with --point {point} --acls."));
-    }
-    notes
+    Some(Existing { options, manifest, topics: finished, has_others })
 }
