@@ -7,7 +7,6 @@ use milena_client::{
     acls::{self, AclOperation, PatternType, Permission, ResourceType},
 };
 
-const DENY: i8 = 2;
 const CREATIONS_MAX: usize = 1_000;
 
 /// All ACLs, sorted.
@@ -36,17 +35,23 @@ pub(crate) fn is_disabled(error: &Error) -> bool {
 }
 
 pub(crate) fn denies_group(acl: &Acl) -> bool {
-    acl.permission_type == DENY && acl.principal.starts_with("Group:")
+    acl.is_denial() && acl.principal.starts_with("Group:")
 }
 
 /// Creates ACLs. The denials come first, so that a failure opens nothing that they close.
 pub(crate) async fn create(client: &mut Client, acls: &[Acl]) -> Result<(), Error> {
-    let (denials, grants): (Vec<&Acl>, Vec<&Acl>) = acls.iter().partition(|acl| acl.permission_type == DENY);
+    let (denials, grants): (Vec<&Acl>, Vec<&Acl>) = acls.iter().partition(|acl| acl.is_denial());
     for batch in denials.chunks(CREATIONS_MAX).chain(grants.chunks(CREATIONS_MAX)) {
         let batch: Vec<_> = batch.iter().copied().map(typed).collect();
         client.operation("createAcls", async |client| acls::create(client, &batch).await).await?;
     }
     Ok(())
+}
+
+/// An ACL as a plan shows it.
+pub(crate) fn text(acl: &Acl) -> String {
+    let acls::Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission } = typed(acl);
+    format!("{permission} {operation} on {resource_type} {resource_name} ({pattern_type}) for {principal} from {host}")
 }
 
 fn typed(acl: &Acl) -> acls::Acl {

@@ -6,6 +6,7 @@
 
 mod acls;
 mod error;
+mod history;
 mod list;
 mod options;
 mod output;
@@ -13,6 +14,7 @@ mod prune;
 mod repository;
 mod restore;
 mod run;
+mod settings;
 mod verify;
 
 use std::collections::BTreeMap;
@@ -39,13 +41,13 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Save the records, configs, group offsets and ACLs of a cluster as a new point
+    /// Save the records, configs, group offsets, ACLs and quotas of a cluster as a new point
     Run(run::Options),
     /// List the points that can be restored
     List(list::Options),
     /// Read the whole backup, and fail if an object is missing or corrupt
     Verify,
-    /// Create topics in a Milena cluster as they were at a point
+    /// Create topics in a Milena cluster as they were at a point, or with --only restore offsets or settings
     Restore(restore::Options),
     /// Remove old points, and the objects that only they need
     Prune(prune::Options),
@@ -58,33 +60,31 @@ impl Arguments {
         read: ReadProperties,
         read_store: impl FnOnce(&BTreeMap<String, String>) -> Result<StoreConfig, String>,
     ) -> ExitCode {
-        let outcome = self.open(read, read_store).and_then(|repository| self.execute(&repository, read));
-        let Err(error) = outcome else { return ExitCode::SUCCESS };
-        output::warn(error);
+        let Err(error) = self.execute(read, read_store) else { return ExitCode::SUCCESS };
+        error.report();
         ExitCode::FAILURE
     }
 
-    fn open(
+    fn execute(
         &self,
         read: ReadProperties,
         read_store: impl FnOnce(&BTreeMap<String, String>) -> Result<StoreConfig, String>,
-    ) -> Result<Repository, Error> {
+    ) -> Result<(), Error> {
         let Some(file) = &self.store else {
             return Err(Error::refused(
                 "Name the store with --store FILE. For a directory, the file has one line: rsm.config.dir=/mnt/backup",
             ));
         };
         let config = read_store(&options::properties(file, read)?);
-        Repository::open(config.map_err(|error| Error::refused(format_args!("{}: {error}", file.display())))?)
-    }
+        let config = config.map_err(|error| Error::refused(format_args!("{}: {error}", file.display())))?;
+        let repository = &Repository::open(config)?;
 
-    fn execute(&self, repository: &Repository, read: ReadProperties) -> Result<(), Error> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Error::refused)?;
         match &self.command {
             Command::Run(options) => runtime.block_on(Box::pin(options.run(repository, read))),
             Command::List(options) => runtime.block_on(options.run(repository)),
             Command::Verify => runtime.block_on(verify::run(repository)),
-            Command::Restore(options) => runtime.block_on(Box::pin(options.run(repository, read))),
+            Command::Restore(options) => runtime.block_on(Box::pin(options.run(repository, file, read))),
             Command::Prune(options) => runtime.block_on(options.run(repository)),
         }
     }

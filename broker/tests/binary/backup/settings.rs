@@ -198,7 +198,7 @@ fn acls_and_quotas_come_back_and_missing_users_are_listed() {
     until_shown(&site, &describe, "producer_byte_rate=1000");
 
     allow("--cluster");
-    site.nodes.run("acls --add --deny-principal User:* --operation Describe --operation DescribeConfigs --cluster");
+    site.nodes.try_run("acls --add --deny-principal User:* --operation Describe --operation DescribeConfigs --cluster");
     let ran = site.try_backup("run");
     assert!(ran.code == Some(0) && ran.stderr.contains("Quotas are not saved"), "{ran:?}");
     site.refuses("restore --only quotas --yes", "The point has no quotas");
