@@ -14,8 +14,9 @@ use milena_backup::object::{Kind, Name, ObjectRef, seal};
 use milena_utils::text::{counted, size};
 
 use crate::error::Error;
+use crate::list::clock_warnings;
 use crate::options::duration;
-use crate::output::{Progress, now, say, time};
+use crate::output::{Progress, now, say, time, warn};
 use crate::repository::{Listed, Repository};
 
 #[derive(Debug, Args)]
@@ -35,13 +36,15 @@ impl Options {
     pub(crate) async fn run(&self, repository: &Repository) -> Result<(), Error> {
         let catalog = repository.catalog().await?;
         let now = now();
-        let planned = catalog.plan_prune(now - self.keep.as_millis() as i64, now - self.min_age.as_millis() as i64);
-        let prune = planned.map_err(|refusal| match refusal {
-            Refusal::NoPoint => repository.explain(&catalog, refusal),
-            Refusal::Unreadable(_) => repository
-                .explain(&catalog, refusal)
-                .and("Nothing was removed. To give this point up, delete that object, and prune again."),
-        })?;
+        clock_warnings(&catalog).iter().for_each(warn);
+        let before = |age: Duration| now - age.as_millis() as i64;
+        let prune =
+            catalog.plan_prune(before(self.keep), before(self.min_age), now).map_err(|refusal| match refusal {
+                Refusal::NoPoint => repository.explain(&catalog, refusal),
+                Refusal::Unreadable(_) => repository
+                    .explain(&catalog, refusal)
+                    .and("Nothing was removed. To give this point up, delete that object, and prune again."),
+            })?;
 
         let all_points = catalog.points.keys().copied().chain(catalog.unreadable_points());
         let points: Vec<String> =

@@ -19,6 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::copy_request::CopyRequest;
+use crate::history::Changes;
 use crate::object::{Kind, Name, ObjectError, ObjectRef};
 
 /// A moment that can be restored, or a checkpoint on the way to one.
@@ -51,6 +53,12 @@ pub struct Point {
     pub oldest_object_ms: Timestamp,
     /// The newest prune that the writer has seen to leave the parent intact.
     pub checked_prune: Option<Name>,
+    /// What has happened to the topics since the previous listed point. With `None`, only the manifests show that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changes: Option<Changes>,
+    /// Set if `run --copy-again` has written the point.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy_request: Option<CopyRequest>,
 }
 
 /// What a prune removes: the points that it does not keep, and the objects from before `cutoff_ms` that they do not
@@ -93,9 +101,14 @@ impl Catalog {
         self.prune().is_none_or(|(prune_name, prune)| self.survives(name, prune_name, prune))
     }
 
-    /// The newest point at or before this time. Names decide which point is newer, because a clock may have been wrong.
+    /// The point with the latest time at or before this one. For `Timestamp::MAX` it is the point that was made last,
+    /// whatever its clock said.
     pub fn at(&self, time_ms: Timestamp) -> Result<(Name, &Point), Refusal> {
-        let chosen = self.listed().rfind(|(_, point)| point.time_ms <= time_ms);
+        let chosen = if time_ms == Timestamp::MAX {
+            self.listed().next_back()
+        } else {
+            self.listed().filter(|(_, point)| point.time_ms <= time_ms).max_by_key(|(_, point)| point.time_ms)
+        };
 
         // The time of an unreadable point is unknown. It is only known to be before that of the next point.
         let later = self.points.iter().filter(|(name, _)| chosen.is_none_or(|(it, _)| it < **name));
@@ -105,6 +118,20 @@ impl Catalog {
             Some(name) => Err(Refusal::Unreadable(name)),
             None => chosen.ok_or(Refusal::NoPoint),
         }
+    }
+
+    /// The first point that was made before `chosen`, and has a time after `time_ms`. One of the two clocks was wrong,
+    /// so `chosen` may be from after `time_ms`. A time after `now` is known to be the wrong one, and does not count.
+    pub fn contradiction(&self, chosen: Name, time_ms: Timestamp, now: Timestamp) -> Option<Name> {
+        let mut earlier = self.listed().take_while(|(name, _)| *name < chosen);
+        earlier.find(|(_, point)| time_ms < point.time_ms && point.time_ms <= now).map(|(name, _)| name)
+    }
+
+    /// The points whose time is before that of the previous point, each with that previous time.
+    pub fn clock_steps(&self) -> BTreeMap<Name, Timestamp> {
+        let pairs = self.listed().zip(self.listed().skip(1));
+        let steps = pairs.filter(|((_, previous), (_, point))| point.time_ms < previous.time_ms);
+        steps.map(|((_, previous), (name, _))| (name, previous.time_ms)).collect()
     }
 
     /// The points that a prune has kept or a newer point continues, and that the store lacks.
@@ -119,7 +146,14 @@ impl Catalog {
 
     /// Plans a prune that keeps the points from `keep_from_ms` on, and spares all objects from `spare_from_ms` on. It
     /// always keeps the newest point, and the checkpoint that a backup would continue.
-    pub fn plan_prune(&self, keep_from_ms: Timestamp, spare_from_ms: Timestamp) -> Result<Prune, Refusal> {
+    ///
+    /// A point is removed only if its own time is old. So one from a clock that was ahead stays until that time is old.
+    pub fn plan_prune(
+        &self,
+        keep_from_ms: Timestamp,
+        spare_from_ms: Timestamp,
+        now: Timestamp,
+    ) -> Result<Prune, Refusal> {
         let newest = self.intact().next_back().map(|(name, _)| name);
         let newest_listed = self.listed().next_back().map(|(name, _)| name);
         let may_be_kept = |name: &Name| name.time_ms >= keep_from_ms || Some(*name) > newest_listed;
@@ -129,8 +163,8 @@ impl Catalog {
         let newest = newest.ok_or(Refusal::NoPoint)?;
 
         let continued: BTreeSet<Name> = self.points.values().filter_map(|point| point.parent).collect();
-        // No point is newer than a later one, whatever its clock said.
-        let recent = self.intact().rev().take_while(|(_, point)| point.time_ms >= keep_from_ms);
+        let old = self.older_than(keep_from_ms, now);
+        let recent = self.intact().filter(|(name, _)| !old.contains(name));
         let recent = recent.filter(|(name, point)| !(point.is_checkpoint && continued.contains(name)));
         // A revoked ACL or a lost broker gives points that lack topics or partitions. They must not replace all others.
         let with_topics = || self.listed().filter(|(_, point)| point.topics > 0);
@@ -140,19 +174,28 @@ impl Catalog {
 
         // The cutoff is not above the newest name, because a backup that continues that point uses higher names. Names
         // may be ahead of the clock, so the points' own times also show which names are old.
-        let old_point = self.intact().rfind(|(_, point)| point.time_ms < spare_from_ms).map(|(name, _)| name.time_ms);
+        let old_point = self.older_than(spare_from_ms, now).last().map(|name| name.time_ms);
         let cutoffs = self.prunes.values().map(|prune| prune.cutoff_ms).chain(old_point);
         let cutoff_ms = cutoffs.fold(spare_from_ms.min(newest.time_ms), i64::max);
         let prune = Prune { kept, cutoff_ms };
-        self.check_prune(&prune);
+        self.check_prune(&prune, keep_from_ms);
         Ok(prune)
     }
 
+    /// The intact points from before this time. A point that follows a younger one is not among them, whatever its
+    /// clock said, unless the time of that one is after `now` and so is wrong.
+    fn older_than(&self, time_ms: Timestamp, now: Timestamp) -> BTreeSet<Name> {
+        let earlier = self.intact().take_while(|(_, point)| !(time_ms..=now).contains(&point.time_ms));
+        earlier.filter(|(_, point)| point.time_ms < time_ms).map(|(name, _)| name).collect()
+    }
+
     /// Panics if the plan has a bug. The command then ends before it removes anything.
-    fn check_prune(&self, prune: &Prune) {
+    fn check_prune(&self, prune: &Prune, keep_from_ms: Timestamp) {
         let Prune { kept, cutoff_ms } = prune;
         let mut newest = self.intact().next_back().into_iter().chain(self.listed().next_back());
         assert!(newest.all(|(name, _)| kept.contains(&name)), "{prune:?} removes the newest point");
+        let mut young = self.listed().filter(|(_, point)| point.time_ms >= keep_from_ms);
+        assert!(young.all(|(name, _)| kept.contains(&name)), "{prune:?} removes a point that is not old");
 
         // An earlier prune may still be removing objects.
         let is_whole = |name: &Name| self.points.contains_key(name) && self.is_intact(*name);

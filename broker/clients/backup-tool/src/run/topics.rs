@@ -55,7 +55,7 @@ pub(super) struct Led<'a> {
 }
 
 impl Selection {
-    fn includes(&self, topic: &str) -> bool {
+    pub(super) fn includes(&self, topic: &str) -> bool {
         let is_included = self.included.is_empty() || self.included.iter().any(|(_, pattern)| pattern.matches(topic));
         (is_included || topic == self.schemas_topic)
             && !self.excluded.iter().any(|pattern| pattern.matches(topic))

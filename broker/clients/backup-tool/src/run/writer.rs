@@ -5,14 +5,19 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use milena_backup::catalog::{Catalog, Point};
 use milena_backup::chunk::{Buffer, Chunk, Extent, NewChunk};
+use milena_backup::copy_request::CopyRequest;
+use milena_backup::history::{Cause, Changes};
 use milena_backup::index::{EXTENTS_MAX, Index, IndexRef, extent_count, first_to_absorb, pair_to_sweep};
 use milena_backup::manifest::{Manifest, Needs};
 use milena_backup::object::{Kind, Name, ObjectRef, pack, seal};
 use milena_protocol::Timestamp;
+use milena_utils::text::first_lines;
 use tokio::task::JoinHandle;
 
 use super::metrics::Metrics;
 use crate::error::Error;
+use crate::history::{Reader, Wanted, describe};
+use crate::list::clock_warning;
 use crate::output::{now, warn};
 use crate::repository::Repository;
 
@@ -20,6 +25,10 @@ const CONCURRENT_UPLOADS: usize = 4;
 /// Small chunks take less memory, so more of them are written at once.
 const CONCURRENT_SMALL_UPLOADS: usize = 32;
 const SMALL_CHUNK_BYTES: usize = 512 << 10;
+/// A point with more partitions in its marks does not record its changes, because every command reads all points.
+const MARKED_PARTITIONS_MAX: usize = 100_000;
+/// Maximum number of marks that are printed for one point.
+const SHOWN_MARKS_MAX: usize = 10;
 
 /// What a backup continues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +51,7 @@ pub(super) struct Writer {
     repository: Repository,
     metrics: Metrics,
     catalog: Catalog,
+    history: Reader,
     parent: Option<(Name, Point)>,
     /// The time in the newest name. Names ascend even if the clock does not.
     name_time_ms: Timestamp,
@@ -54,6 +64,8 @@ pub(super) struct Writer {
     unnamed: Vec<(Kind, Name)>,
     /// The size of all batches that were pushed.
     pub(super) bytes: u64,
+    /// Goes into every point and checkpoint.
+    pub(super) copy_request: Option<CopyRequest>,
 }
 
 impl Writer {
@@ -80,6 +92,7 @@ impl Writer {
             repository: repository.clone(),
             metrics,
             catalog,
+            history: Reader::new(repository, Wanted::default()),
             parent,
             name_time_ms: 0,
             buffer: Buffer::default(),
@@ -88,9 +101,14 @@ impl Writer {
             new_extents: 0,
             unnamed: Vec::new(),
             bytes: 0,
+            copy_request: None,
         };
         writer.follow_catalog();
         Ok((writer, manifest))
+    }
+
+    pub(super) fn catalog(&self) -> &Catalog {
+        &self.catalog
     }
 
     pub(super) fn parent(&self) -> Option<&Point> {
@@ -145,6 +163,12 @@ impl Writer {
             _ => self.put(Kind::Manifest, packed).await?,
         };
 
+        let previous_ms = self.catalog.listed().next_back().map(|(_, point)| point.time_ms);
+        let mut changes = None;
+        if !moment.is_checkpoint {
+            changes = Box::pin(self.changes(manifest, &manifest_ref, moment.time_ms)).await?;
+        }
+
         // Without its parent, the store may have been emptied or replaced, and lack the chunks of earlier points.
         if let Some((parent, _)) = self.parent {
             self.repository.check_exists(parent).await?;
@@ -168,6 +192,8 @@ impl Writer {
             parent: self.parent.as_ref().map(|(name, _)| *name),
             oldest_object_ms: self.unnamed.first().map_or(name, |(_, name)| *name).time_ms,
             checked_prune: self.catalog.prune().map(|(name, _)| name),
+            changes,
+            copy_request: self.copy_request.clone(),
         };
         // A write that fails may still take effect, so from here on the objects must stay.
         self.unnamed.clear();
@@ -180,9 +206,11 @@ impl Writer {
             ));
         }
         self.metrics.take_points(&self.catalog);
-        self.repository.forget_timeouts();
         self.parent = Some((name, point.clone()));
         self.follow_catalog();
+        if let Some(previous_ms) = previous_ms.filter(|it| point.time_ms < *it && !point.is_checkpoint) {
+            warn(clock_warning(name, point.time_ms, previous_ms));
+        }
         Ok((name, point))
     }
 
@@ -193,6 +221,38 @@ impl Writer {
         }
         let paths: Vec<String> = self.unnamed.drain(..).map(|(kind, name)| kind.path(name)).collect();
         _ = self.repository.delete(&paths).await;
+    }
+
+    /// Compares a new point with the ones before it, and prints its marks.
+    async fn changes(
+        &mut self,
+        manifest: &Manifest,
+        object: &ObjectRef,
+        time_ms: Timestamp,
+    ) -> Result<Option<Changes>, Error> {
+        let earlier: Vec<_> = self.catalog.listed().collect();
+        if earlier.last().is_none_or(|(_, previous)| previous.manifest == *object) {
+            return Ok(Some(Changes::new()));
+        }
+        let history = self.history.recorded(&earlier);
+        let changes = self.history.changes(&history, &earlier, time_ms, manifest).await?;
+
+        // A deleted topic has been reported when the topics were read.
+        let mut lines = Vec::new();
+        for (topic, change) in changes.iter().filter(|(_, change)| change.restored_from.is_none()) {
+            if let Some(mark) = change.mark.as_ref().filter(|mark| mark.cause != Cause::Deleted) {
+                lines.push(format!(
+                    "The topic {topic} {}. The last point before that is {}.",
+                    describe(mark),
+                    mark.before
+                ));
+            }
+        }
+        first_lines(lines, SHOWN_MARKS_MAX).iter().for_each(warn);
+
+        let sizes = changes.values().map(|change| change.mark.as_ref().map_or(1, |mark| mark.offsets.len()));
+        let fits = sizes.sum::<usize>() <= MARKED_PARTITIONS_MAX;
+        Ok(fits.then_some(changes))
     }
 
     async fn upload(&mut self, NewChunk { topic, extents, bytes }: NewChunk) -> Result<(), Error> {

@@ -25,6 +25,8 @@ fn point(time_ms: Timestamp, parent: Option<Name>) -> Point {
         parent,
         oldest_object_ms: time_ms,
         checked_prune: None,
+        changes: None,
+        copy_request: None,
     }
 }
 
@@ -58,24 +60,75 @@ fn a_restore_never_passes_over_a_corrupt_point() {
 fn a_prune_keeps_the_newest_point_and_stops_at_a_corrupt_one() {
     let mut catalog = catalog(&[10, 20, 30, 40]);
     catalog.points.get_mut(&name(40)).unwrap().is_checkpoint = true;
-    let prune = catalog.plan_prune(99, 99).unwrap();
+    let prune = catalog.plan_prune(99, 99, 99).unwrap();
     assert_eq!((prune.kept, prune.cutoff_ms), ([name(30), name(40)].into(), 40));
 
     damage(&mut catalog, 20);
-    assert_eq!(catalog.plan_prune(20, 0).err(), Some(Refusal::Unreadable(name(20))));
-    assert!(catalog.plan_prune(21, 0).is_ok());
+    assert_eq!(catalog.plan_prune(20, 0, 99).err(), Some(Refusal::Unreadable(name(20))));
+    assert!(catalog.plan_prune(21, 0, 99).is_ok());
     damage(&mut catalog, 30);
-    assert!(catalog.plan_prune(99, 0).is_err());
+    assert!(catalog.plan_prune(99, 0, 99).is_err());
+}
+
+/// Points with these times, as a writer names them: each name is later than the one before it.
+fn with_clock(times: &[Timestamp]) -> (Catalog, Vec<Name>) {
+    let mut names: Vec<Timestamp> = Vec::new();
+    for time_ms in times {
+        names.push(names.last().map_or(*time_ms, |last| (last + 1).max(*time_ms)));
+    }
+    let mut catalog = catalog(&names);
+    catalog.points.values_mut().zip(times).for_each(|(point, time_ms)| point.time_ms = *time_ms);
+    (catalog, names.into_iter().map(name).collect())
+}
+
+/// One point with an old time made a prune remove all points before it.
+#[test]
+fn a_prune_removes_a_point_only_if_its_own_time_is_old() {
+    // The prune runs at 99, and keeps the points from 50 on.
+    for (times, kept) in [
+        (&[60, 70, 5, 80][..], &[0, 1, 2, 3][..]),
+        (&[10, 60, 5], &[1, 2]),
+        (&[10, 5, 60], &[2]),
+        (&[1_000, 20, 30, 60], &[0, 3]),
+        (&[10, 1_000, 20], &[1, 2]),
+    ] {
+        let (catalog, names) = with_clock(times);
+        let kept: BTreeSet<Name> = kept.iter().map(|index: &usize| names[*index]).collect();
+        assert_eq!(catalog.plan_prune(50, 50, 99).unwrap().kept, kept, "{times:?}");
+    }
 }
 
 #[test]
-fn a_point_from_a_clock_in_the_future_is_neither_restored_nor_kept_for_ever() {
-    let mut catalog = catalog(&[1_000, 1_001, 1_002]);
-    for (name_ms, time_ms) in [(1_001, 20), (1_002, 30)] {
-        catalog.points.get_mut(&name(name_ms)).unwrap().time_ms = time_ms;
+fn a_wrong_clock_neither_exposes_young_objects_nor_keeps_old_ones() {
+    let cutoff_ms = |times: &[Timestamp]| with_clock(times).0.plan_prune(50, 50, 99).unwrap().cutoff_ms;
+    assert_eq!(cutoff_ms(&[60, 70, 5, 80]), 50);
+    assert_eq!(cutoff_ms(&[1_000, 20, 60]), 1_001);
+}
+
+/// `--at` took a point that was made after that time, by a clock that was behind.
+#[test]
+fn a_time_selects_no_later_point_without_a_contradiction() {
+    // The restore runs at 99. Each case has the position of the chosen point, and of the one that contradicts it.
+    for (times, at, chosen, contradiction) in [
+        (&[60, 70, 5, 80][..], 70, 1, None),
+        (&[60, 70, 5], 75, 1, None),
+        (&[60, 70, 5], Timestamp::MAX, 2, None),
+        (&[60, 70, 5, 80], 30, 2, Some(0)),
+        (&[10, 70, 20, 30], 25, 2, Some(1)),
+        (&[1_000, 20, 30], 25, 1, None),
+        (&[1_000, 20, 30], Timestamp::MAX, 2, None),
+    ] {
+        let (catalog, names) = with_clock(times);
+        assert_eq!(catalog.at(at).map(|(name, _)| name), Ok(names[chosen]), "{times:?} at {at}");
+        let contradiction = contradiction.map(|index: usize| names[index]);
+        assert_eq!(catalog.contradiction(names[chosen], at, 99), contradiction, "{times:?} at {at}");
     }
-    assert_eq!(catalog.at(Timestamp::MAX).map(|(name, _)| name), Ok(name(1_002)));
-    assert_eq!(catalog.plan_prune(25, 25), Ok(Prune { kept: [name(1_002)].into(), cutoff_ms: 1_001 }));
+}
+
+#[test]
+fn a_clock_that_goes_back_is_found() {
+    let (catalog, names) = with_clock(&[60, 60, 70, 5, 6, 80]);
+    assert_eq!(catalog.clock_steps(), [(names[3], 70)].into());
 }
 
 #[test]
@@ -84,15 +137,15 @@ fn points_that_lack_topics_or_partitions_do_not_replace_the_last_whole_one() {
     for time_ms in [10, 20] {
         catalog.points.get_mut(&name(time_ms)).unwrap().topics = 1;
     }
-    assert_eq!(catalog.plan_prune(99, 99).unwrap().kept, [name(20), name(40)].into());
+    assert_eq!(catalog.plan_prune(99, 99, 99).unwrap().kept, [name(20), name(40)].into());
     catalog.points.get_mut(&name(20)).unwrap().missing_partitions = 1;
-    assert_eq!(catalog.plan_prune(99, 99).unwrap().kept, [name(10), name(20), name(40)].into());
+    assert_eq!(catalog.plan_prune(99, 99, 99).unwrap().kept, [name(10), name(20), name(40)].into());
 }
 
 #[test]
 fn a_point_is_missing_unless_a_prune_has_removed_it() {
     let mut catalog = catalog(&[10, 20, 30]);
-    let prune = catalog.plan_prune(20, 0).unwrap();
+    let prune = catalog.plan_prune(20, 0, 99).unwrap();
     catalog.points.remove(&name(10));
     assert_eq!(catalog.missing_points(), [name(10)].into());
 
@@ -158,7 +211,8 @@ enum Step {
 
 /// The steps of a prune, last first.
 fn plan(store: &Store, now: Timestamp, random: &mut SmallRng) -> Vec<Step> {
-    let Ok(prune) = store.catalog.plan_prune(now - random.random_range(0..20), now - random.random_range(0..20)) else {
+    let Ok(prune) = store.catalog.plan_prune(now - random.random_range(0..20), now - random.random_range(0..20), now)
+    else {
         return Vec::new();
     };
     let needed: BTreeSet<&Name> = prune.kept.iter().flat_map(|name| &store.needs[name]).collect();
