@@ -1,6 +1,7 @@
 //! `milena backup` with one node and a directory. The part `backup` has buckets, Kafka, transactions and faults.
 
 mod chains;
+mod history;
 mod holds;
 mod plan;
 mod settings;
@@ -124,13 +125,13 @@ fn a_deleted_topic_comes_back_with_its_offsets_and_its_group() {
 
     site.nodes.run("topics --delete --topic t");
     site.backup("run");
-    let advice = site.refuses("restore --topics t", "the last point that has it");
-    let at = advice.trim().rsplit(' ').next().unwrap();
-    site.backup(&format!("restore --topics t --at {at}"));
+    let advice = site.refuses("restore --topics t", "no topic that matches");
+    history::follow_first(&advice);
     site.produce("t", "d\n");
     assert_eq!(site.nodes.run("console-consumer --topic t --group g --max-messages 3"), "b\nc\nd\n");
     assert_eq!(site.consume("t", 4), "0=a 1=b 2=c 3=d ");
-    site.refuses(&format!("restore --topics t --at {at}"), "from a finished restore");
+    let point = advice.split_whitespace().skip_while(|word| *word != "--point").nth(1).unwrap();
+    site.refuses(&format!("restore --topics t --point {point}"), "from a finished restore");
 }
 
 #[test]
