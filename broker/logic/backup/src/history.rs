@@ -230,7 +230,7 @@ impl History {
         })
     }
 
-    fn changes<'a>(&'a self, topic: &str) -> impl DoubleEndedIterator<Item = (&'a Name, &'a Change)> + use<'a> {
+    fn changes(&self, topic: &str) -> impl DoubleEndedIterator<Item = (&Name, &Change)> + use<'_> {
         self.0.get(topic).into_iter().flatten()
     }
 

@@ -109,7 +109,7 @@ fn a_restore_of_everything_warns_first_and_goes_on() {
     assert!(output.lines().next().unwrap().contains("t had 2 offsets, and was replaced"), "{output}");
     assert_eq!(site.consume("t", 1), "0=x ");
     follow_first(&output);
-    assert_eq!(site.consume("t.old", 2), "0=a 1=b ");
+    assert_eq!(site.consume("t.restored", 2), "0=a 1=b ");
 }
 
 /// The restore was empty without a warning. `delete-records` does here what the lowered retention does later.

@@ -229,7 +229,7 @@ impl Chosen<'_> {
             options.topics = vec![exactly(advice.topic)];
             options.exclude_topics.clear();
             // A topic's name has at most 249 characters.
-            options.new_name = self.needs_new_name(advice).then(|| format!("{:.245}.old", advice.topic));
+            options.new_name = self.needs_new_name(advice).then(|| format!("{:.240}.restored", advice.topic));
             options.acls = false;
             options.quotas = false;
             options.schemas = false;
