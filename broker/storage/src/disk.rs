@@ -80,6 +80,8 @@ pub struct Space {
     pub total_bytes: u64,
     /// Bytes that this process can still write.
     pub usable_bytes: u64,
+    /// Identifies the file system on this machine.
+    pub device: u64,
 }
 
 /// Files and directories.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::slice;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
@@ -32,6 +34,8 @@ struct Tool {
     client: milena_client::Client,
     topic: NewTopic,
     topic_id: Uuid,
+    /// How long an append waits for disk space or uploads.
+    wait_max: Duration,
 }
 
 impl Tool {
@@ -49,7 +53,7 @@ impl Tool {
             configs,
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        Self { runtime, client, topic, topic_id: Uuid::nil() }
+        Self { runtime, client, topic, topic_id: Uuid::nil(), wait_max: PATIENCE }
     }
 
     fn with(mut self, key: &str, value: &str) -> Self {
@@ -63,7 +67,8 @@ impl Tool {
     }
 
     fn begin(&mut self) -> Result<State, Error> {
-        let status = self.runtime.block_on(restore::begin(&mut self.client, &self.topic))?;
+        let status =
+            self.runtime.block_on(restore::begin(&mut self.client, slice::from_ref(&self.topic)))?.remove(0)?;
         self.topic_id = status.topic_id;
         Ok(status.state)
     }
@@ -75,24 +80,27 @@ impl Tool {
     }
 
     fn positions(&mut self) -> Vec<Range<i64>> {
-        let target = self.target();
-        self.runtime.block_on(restore::positions(&mut self.client, &target)).unwrap()
+        let targets = [self.target()];
+        self.runtime.block_on(restore::positions(&mut self.client, &targets)).unwrap().remove(0)
     }
 
     /// Appends to partition 0.
     fn append(&mut self, start: i64, at: i64, batches: &[Vec<u8>]) -> Result<(), Error> {
-        let (target, append) = (self.target(), Append { partition: 0, start, at, records: batches.concat().into() });
-        self.runtime.block_on(restore::append(&mut self.client, &target, vec![append]))
+        self.send(Append { partition: 0, start, at, records: batches.concat().into() })
     }
 
     fn seal(&mut self, partition: i32, at: i64, range: Range<i64>) -> Result<(), Error> {
-        let target = self.target();
-        self.runtime.block_on(restore::seal(&mut self.client, &target, vec![Seal { partition, at, range }]))
+        self.send(Seal { partition, at, range }.into())
+    }
+
+    fn send(&mut self, append: Append) -> Result<(), Error> {
+        let topics = [(self.target(), vec![append])];
+        self.runtime.block_on(restore::append(&mut self.client, &topics, self.wait_max, |_| ()))
     }
 
     fn finish(&mut self, ends: &[i64]) -> Result<(), Error> {
-        let target = self.target();
-        self.runtime.block_on(restore::finish(&mut self.client, &target, ends.to_vec()))
+        let topics = [(self.target(), ends.to_vec())];
+        self.runtime.block_on(restore::finish(&mut self.client, &topics))
     }
 }
 
@@ -115,6 +123,13 @@ fn batch(builder: BatchBuilder, offsets: Range<i64>) -> Vec<u8> {
 
 fn plain(offsets: Range<i64>) -> Vec<u8> {
     batch(BatchBuilder::new(), offsets)
+}
+
+/// Two of these do not fit into the smallest segment.
+fn large(offset: i64) -> Vec<u8> {
+    let mut builder = BatchBuilder::new().base_offset(offset);
+    builder.append(1_000, None, Some(&vec![b'x'; 700_000]), []);
+    builder.build().unwrap().to_vec()
 }
 
 fn in_transaction(producer_id: i64, offsets: Range<i64>) -> Vec<u8> {
@@ -186,7 +201,8 @@ fn assert_fails<T: std::fmt::Debug>(outcome: Result<T, Error>, error: ResponseEr
 fn a_restored_topic_has_the_saved_offsets_and_forgets_the_old_producers() {
     let mut nodes = lone_node("transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1");
     let mut tool = Tool::new(&nodes, TOPIC, 3).with("max.message.bytes", "100").with("confluent.tier.enable", "true");
-    let planned = tool.runtime.block_on(restore::plan(&mut tool.client, &tool.topic)).unwrap();
+    let planned = tool.runtime.block_on(restore::plan(&mut tool.client, slice::from_ref(&tool.topic)));
+    let planned = planned.unwrap().remove(0).unwrap();
     assert_eq!((planned.state, &*planned.configs["retention.ms"]), (State::Absent, "-1"));
     assert_eq!(
         (&*planned.configs["cleanup.policy"], &*planned.refused_configs[0].0),
@@ -314,6 +330,101 @@ fn a_restore_writes_only_to_its_own_topics_and_needs_create_and_write() {
     let actions = ["BeginRestore", "AppendRestore", "FinishRestore"];
     assert_eq!(actions.map(|action| count([action, "\"both\""])), [1, 0, 1], "{log}");
     assert_eq!(count(["AppendRestore", "\"written\""]), 1);
+}
+
+#[test]
+fn each_topic_of_a_request_has_its_own_permissions_outcome_and_audit_lines() {
+    let mut nodes = support::lone_node(
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+         allow.everyone.if.no.acl.found=true",
+    );
+    let log_dirs = format!("log.dirs={0}/first,{0}/second", nodes.dir().display());
+    nodes.set(1, &log_dirs);
+    nodes.start(1);
+    Client::connect(nodes.address(1)).create_topic("t50", 1, &[]);
+    nodes.run("acls --add --allow-principal User:ANONYMOUS --operation Create --topic t70");
+
+    // These topics need two requests.
+    let Tool { runtime, mut client, topic, .. } = Tool::new(&nodes, TOPIC, 1);
+    let topics: Vec<_> = (0..103).map(|number| NewTopic { name: format!("t{number}"), ..topic.clone() }).collect();
+    let outcomes = runtime.block_on(restore::begin(&mut client, &topics)).unwrap();
+    let (mut appends, mut ends) = (Vec::new(), Vec::new());
+    for ((number, NewTopic { name, restore_id, .. }), outcome) in (0_i64..).zip(topics).zip(outcomes) {
+        match number {
+            50 => assert_fails(outcome, ResponseError::TopicAlreadyExists, "'t50'"),
+            70 => assert_fails(outcome, ResponseError::TopicAuthorizationFailed, "topic t70"),
+            _ => {
+                let target = Target { name, topic_id: outcome.unwrap().topic_id, restore_id, partitions: 1 };
+                let append = Append { partition: 0, start: 0, at: 0, records: plain(0..number + 1).into() };
+                appends.push((target.clone(), vec![append]));
+                ends.push((target, vec![number + 1]));
+            }
+        }
+    }
+    runtime.block_on(restore::append(&mut client, &appends, PATIENCE, |_| ())).unwrap();
+
+    let disks = runtime.block_on(restore::disks(&mut client)).unwrap().remove(&1).unwrap();
+    assert_eq!((disks.len(), disks[0].logs.len()), (1, 101), "both log dirs are on one disk");
+    ends[100].1[0] += 1;
+    assert_fails(runtime.block_on(restore::finish(&mut client, &ends)), ResponseError::OffsetOutOfRange, "t102-0");
+    assert_eq!(runtime.block_on(client.unfinished_restores()).unwrap().len(), 101);
+    ends[100].1[0] -= 1;
+    runtime.block_on(restore::finish(&mut client, &ends)).unwrap();
+    assert_eq!(nodes.run("get-offsets --topic t102"), "t102:0:103\n");
+    assert!(runtime.block_on(client.unfinished_restores()).unwrap().is_empty());
+
+    let log = nodes.log(1);
+    let lines = |action: &str, word: &str| log.lines().filter(|it| it.contains(action) && it.contains(word)).count();
+    assert_eq!([lines("BeginRestore", "restore_id"), lines("FinishRestore", "restore_id")], [103, 101], "{log}");
+    assert_eq!(lines("BeginRestore", "TOPIC_AUTHORIZATION_FAILED"), 1, "{log}");
+
+    nodes.run("acls --add --allow-principal User:other --operation Describe --cluster");
+    let denied = runtime.block_on(restore::disks(&mut client));
+    assert_fails(denied, ResponseError::ClusterAuthorizationFailed, "Describe on the cluster");
+}
+
+/// A restore wrote as fast as it could. The uploads, local retention and the removal of files ran only at their intervals.
+#[test]
+fn a_tiered_topic_leaves_the_disk_during_its_restore_which_waits_for_the_uploads() {
+    let mut nodes = support::lone_node(
+        "remote.log.storage.system.enable=true
+         remote.log.manager.task.interval.ms=3600000
+         remote.log.manager.task.retry.backoff.max.ms=500
+         log.initial.task.delay.ms=3600000
+         log.segment.delete.delay.ms=3600000",
+    );
+    let [store, away] = ["store", "away"].map(|name| nodes.dir().join(name));
+    nodes.set(1, &format!("rsm.config.dir={}", store.display()));
+    nodes.start(1);
+    let tool = Tool::new(&nodes, TOPIC, 1).with("remote.storage.enable", "true");
+    let mut tool = tool.with("segment.bytes", "1048576").with("local.retention.bytes", "1");
+    tool.begin().unwrap();
+
+    // These segments cannot be uploaded before the marker arrives, so they must not delay it.
+    tool.wait_max = Duration::ZERO;
+    tool.append(0, 0, &[in_transaction(1, 0..1), large(1), large(2), large(3), large(4)]).unwrap();
+    tool.append(0, 5, &[marker(1, TransactionResult::Commit, 5)]).unwrap();
+    tool.wait_max = PATIENCE;
+    tool.append(0, 6, &[large(6)]).unwrap();
+    until("only the active segment is on the disk", || {
+        let files = std::fs::read_dir(nodes.log_dir(1).join("t-0")).unwrap().flatten();
+        (files.filter(|file| file.file_name().to_string_lossy().contains(".log")).count() == 1).then_some(())
+    });
+
+    // An empty directory stands for a store that is not mounted.
+    std::fs::rename(&store, &away).unwrap();
+    std::fs::create_dir(&store).unwrap();
+    tool.wait_max = Duration::ZERO;
+    let mut outcomes = (7..12).map(|offset| (offset, tool.append(0, offset, &[large(offset)])));
+    let (delayed, outcome) = outcomes.find(|(_, outcome)| outcome.is_err()).unwrap();
+    assert_fails(outcome, ResponseError::ThrottlingQuotaExceeded, "segments to remote storage");
+    assert_eq!(tool.positions()[0], 0..delayed);
+
+    std::fs::rename(&away, &store).unwrap();
+    tool.wait_max = PATIENCE;
+    tool.append(0, delayed, &[large(delayed)]).unwrap();
+    tool.finish(&[delayed + 1]).unwrap();
+    assert_eq!(consume(&nodes, 1), "0\n");
 }
 
 #[test]

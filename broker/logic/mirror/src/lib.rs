@@ -18,6 +18,8 @@
 //! | retries | Each append names the end of the previous batch. The leader skips the batches that it has, and refuses the append if its log ends too early. So a retry, a second client or an unclean election cannot duplicate or skip records. |
 //! | gaps | An empty batch fills an offset gap at the end of the saved range. It is appended like any other batch, so it never hides lost records. |
 //! | validation | The leader reads every record, except in a batch above the decompression limit of Produce. It checks offsets, counts and markers. `max.message.bytes` and the timestamp limits do not apply. |
+//! | many topics | One request has the same step for up to 100 topics. The broker serves them concurrently, so the controller commits their changes together. |
+//! | disk space | The leader delays an append while segments await their upload, or the disk of a replica is nearly full ([`restore::space`]). For a tiered topic, each replica applies local retention every second, and removes the files at once. |
 //! | quotas | `producer_byte_rate` and `controller_mutation_rate` apply. |
 //! | producers | They get the retriable errors of a cutover. |
 //! | consumers | Fetch and ListOffsets return `OFFSET_NOT_AVAILABLE`, and a Fetch first waits for its `fetch.max.wait.ms`. A share fetch returns no records. Groups can commit offsets. |

@@ -4,6 +4,7 @@
 //! batch ends, so a leader can skip the batches that it has, and notices any that it lacks.
 
 mod api;
+pub mod space;
 #[cfg(test)]
 mod tests;
 
@@ -14,7 +15,10 @@ use milena_metadata::mirror::MirrorState;
 use milena_protocol::Offset;
 use milena_storage::{MIRRORED_OFFSET_MAX, batch_headers};
 
-pub use api::{Entry, KEY, NewTopic, PARTITIONS_MAX, Request, Response, State, Status, Step, Target};
+pub use api::{
+    DELAYED, Entry, KEY, NewTopic, PARTITIONS_MAX, Request, Response, State, Status, Step, TOPICS_MAX, Target,
+    decode_batch, decode_disks, encode_batch, encode_disks,
+};
 
 /// Why a partition does not take a step of its restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

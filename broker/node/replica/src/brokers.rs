@@ -31,7 +31,9 @@ pub const SCHEMA_LOG: i16 = 0x4D44;
 pub const REPLICA_CHECK: i16 = 0x4D45;
 /// The API key of TransactionFates, with which a leader asks the coordinators about its open transactions.
 pub const TRANSACTION_FATES: i16 = 0x4D4A;
-const OWN_REQUESTS: [i16; 4] = [HIGH_WATERMARKS, SCHEMA_LOG, REPLICA_CHECK, TRANSACTION_FATES];
+/// The API key of RestoreTopic, with which a leader asks its followers for their disk space.
+pub const RESTORE_TOPIC: i16 = 0x4D48;
+const OWN_REQUESTS: [i16; 5] = [HIGH_WATERMARKS, SCHEMA_LOG, REPLICA_CHECK, TRANSACTION_FATES, RESTORE_TOPIC];
 /// The version of ApiVersions that names the expected cluster and node (KIP-1242).
 const IDENTITY_VERSION: i16 = 5;
 

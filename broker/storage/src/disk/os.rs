@@ -103,6 +103,7 @@ impl Disk for OsDisk {
         Ok(Space {
             total_bytes: space.f_blocks.saturating_mul(space.f_frsize),
             usable_bytes: space.f_bavail.saturating_mul(space.f_frsize),
+            device: fs::metadata(path)?.dev(),
         })
     }
 }

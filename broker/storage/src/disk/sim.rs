@@ -540,7 +540,7 @@ impl Disk for SimDisk {
     }
 
     fn space(&self, _path: &Path) -> io::Result<Space> {
-        Ok(Space { total_bytes: 1 << 40, usable_bytes: 1 << 39 })
+        Ok(Space { total_bytes: 1 << 40, usable_bytes: 1 << 39, device: 0 })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Finds the topics that serve no offsets because their restore has not finished.
+//! Lists the topics that a restore, a mirror or a schema registry writes.
 
 use std::collections::BTreeSet;
 
@@ -21,6 +21,14 @@ impl Client {
     /// No broker responds.
     pub async fn copied_topics(&mut self) -> Result<BTreeSet<String>, Error> {
         self.list_topics(&Request::ListCopied).await
+    }
+
+    /// The topics of the cluster's schema registries that the client may describe. Apache Kafka has none.
+    ///
+    /// # Errors
+    /// No broker responds, or it runs a release of Milena without this list.
+    pub async fn schema_topics(&mut self) -> Result<BTreeSet<String>, Error> {
+        self.list_topics(&Request::ListSchemaTopics).await
     }
 
     async fn list_topics(&mut self, request: &Request<'_>) -> Result<BTreeSet<String>, Error> {

@@ -2,20 +2,27 @@
 //!
 //! The API has only version 0, with header version 1. Both bodies have the types of Kafka's flexible versions. The response
 //! has header version 0 and begins with an error code. A message in UTF-8 follows an error, and a [`Response`] follows the
-//! code 0. Every request may be repeated.
+//! code 0, unless the [`Request`] names another body. Every request may be repeated.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::BytesMut;
-use milena_protocol::Offset;
+use kafka_protocol::ResponseError;
 use milena_protocol::wire::{Encoding, Reader, WireError, Writer};
+use milena_protocol::{Offset, TopicIdPartition};
 use uuid::Uuid;
+
+use super::space::Disk;
 
 /// The API key.
 pub const KEY: i16 = 0x4D48;
 /// Maximum partitions in one request.
 pub const PARTITIONS_MAX: usize = 10_000;
+/// Maximum topics in one request.
+pub const TOPICS_MAX: usize = 100;
+/// The error of an append that must wait for disk space or uploads. Its message changes whenever the uploads advance.
+pub const DELAYED: ResponseError = ResponseError::ThrottlingQuotaExceeded;
 /// Maximum configs of a topic.
 const CONFIGS_MAX: usize = 200;
 /// Maximum size of a topic's name, or of a config's key or value.
@@ -63,25 +70,34 @@ pub struct Status {
     pub state: State,
     /// Nil if the topic is absent.
     pub topic_id: Uuid,
-    /// The value of each key in [`EFFECTIVE`](crate::configs::EFFECTIVE), defaults included.
+    /// The value of each key in [`EFFECTIVE`](crate::configs::EFFECTIVE) and [`TIERING`](super::space::TIERING), defaults
+    /// included.
     pub configs: BTreeMap<String, String>,
     /// The key of each config that the cluster does not accept, and the reason.
     pub refused_configs: Vec<(String, String)>,
 }
 
-/// A request. All but the lists need the permissions Create and Write for the topic.
+/// A request. Those that name a topic need the permissions Create and Write for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request<'a> {
     /// Lists the topics with an unfinished restore that the client may describe.
     ListUnfinished,
     /// Lists the topics that a mirror or a restore still writes, and that the client may describe.
     ListCopied,
+    /// Lists the topics of the schema registries that the client may describe.
+    ListSchemaTopics,
+    /// Describes the broker's disks, with its replicas of these topics, or of all unfinished restores if the list is empty.
+    /// Needs Describe or ClusterAction on the cluster. [`decode_disks`] reads the response.
+    DescribeDisks(Vec<Uuid>),
     /// As `Begin`, but changes nothing.
     Plan(NewTopic),
     /// Creates the topic, unless the same restore has created it.
     Begin(NewTopic),
     /// Asks the leader of some partitions for a step.
     Leader { target: Target, step: Step, timeout_ms: i32, entries: Vec<Entry<'a>> },
+    /// Requests that each name a topic. The broker serves them concurrently, so the controller commits their changes
+    /// together. Each succeeds or fails by itself. [`decode_batch`] reads the response.
+    Batch(Vec<Self>),
 }
 
 /// What a leader does with each [`Entry`].
@@ -124,13 +140,48 @@ const STEPS: [Step; 3] = [Step::Positions, Step::Append, Step::Finish];
 const STATES: [State; 4] = [State::Absent, State::Restoring, State::Finishing, State::Finished];
 
 impl<'a> Request<'a> {
+    /// The topic on which it needs permissions.
+    pub fn topic(&self) -> Option<&str> {
+        match self {
+            Self::Plan(NewTopic { name, .. })
+            | Self::Begin(NewTopic { name, .. })
+            | Self::Leader { target: Target { name, .. }, .. } => Some(name),
+            Self::ListUnfinished
+            | Self::ListCopied
+            | Self::ListSchemaTopics
+            | Self::DescribeDisks(_)
+            | Self::Batch(_) => None,
+        }
+    }
+
     /// The body of the request.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = BytesMut::new();
-        let writer = &mut Writer::new(&mut bytes, Encoding::Flexible);
+        encoded(|writer| self.write(writer))
+    }
+
+    /// Reads a body without copying its records. `None` if it is malformed, or exceeds a limit.
+    pub fn decode(bytes: &'a [u8]) -> Option<Self> {
+        let reader = &mut Reader::new(bytes, Encoding::Flexible);
+        let request = match reader.int8().ok()? {
+            0 => Self::ListUnfinished,
+            4 => Self::ListCopied,
+            5 => Self::ListSchemaTopics,
+            6 => Self::DescribeDisks(read_array(reader, TOPICS_MAX, Reader::uuid).ok()?),
+            7 => Self::read_batch(reader)?,
+            kind => Self::read_for_topic(kind, reader)?.0,
+        };
+        (reader.remaining() == 0).then_some(request)
+    }
+
+    fn write(&self, writer: &mut Writer<'_>) {
         match self {
             Self::ListUnfinished => writer.int8(0),
             Self::ListCopied => writer.int8(4),
+            Self::ListSchemaTopics => writer.int8(5),
+            Self::DescribeDisks(topic_ids) => {
+                writer.int8(6);
+                writer.uuids(topic_ids);
+            }
             Self::Plan(topic) | Self::Begin(topic) => {
                 writer.int8(if matches!(self, Self::Plan(_)) { 1 } else { 2 });
                 writer.string(&topic.name);
@@ -154,27 +205,46 @@ impl<'a> Request<'a> {
                     writer.bytes(entry.records);
                 });
             }
+            Self::Batch(requests) => {
+                writer.int8(7);
+                writer.array(requests, |writer, request| request.write(writer));
+            }
         }
-        bytes.into()
     }
 
-    /// Reads a body without copying its records. `None` if it is malformed, or exceeds a limit.
-    pub fn decode(bytes: &'a [u8]) -> Option<Self> {
-        let reader = &mut Reader::new(bytes, Encoding::Flexible);
-        let request = match reader.int8().ok()? {
-            0 => Self::ListUnfinished,
-            4 => Self::ListCopied,
-            1 => Self::Plan(read_new_topic(reader).ok()?),
-            2 => Self::Begin(read_new_topic(reader).ok()?),
-            3 => Self::Leader {
-                target: read_target(reader).ok()?,
-                step: *STEPS.get(reader.int8().ok()? as usize)?,
-                timeout_ms: reader.int32().ok()?,
-                entries: read_array(reader, PARTITIONS_MAX, read_entry).ok()?,
-            },
-            _ => return None,
-        };
-        (reader.remaining() == 0).then_some(request)
+    /// A single topic may exceed the limit of partitions, so that the controller's error explains the limit.
+    fn read_batch(reader: &mut Reader<'a>) -> Option<Self> {
+        let (mut requests, mut total) = (Vec::new(), 0_usize);
+        for _ in 0..read_length(reader, TOPICS_MAX).ok()? {
+            let kind = reader.int8().ok()?;
+            let (request, partitions) = Self::read_for_topic(kind, reader)?;
+            total = total.saturating_add(partitions);
+            if total > PARTITIONS_MAX && !requests.is_empty() {
+                return None;
+            }
+            requests.push(request);
+        }
+        Some(Self::Batch(requests))
+    }
+
+    /// Reads a request that names a topic. Also returns the number of its partitions.
+    fn read_for_topic(kind: i8, reader: &mut Reader<'a>) -> Option<(Self, usize)> {
+        match kind {
+            1 | 2 => {
+                let topic = read_new_topic(reader).ok()?;
+                let partitions = topic.partitions.max(0) as usize;
+                Some((if kind == 1 { Self::Plan(topic) } else { Self::Begin(topic) }, partitions))
+            }
+            3 => {
+                let target = read_target(reader).ok()?;
+                let step = *STEPS.get(reader.int8().ok()? as usize)?;
+                let timeout_ms = reader.int32().ok()?;
+                let entries = read_array(reader, PARTITIONS_MAX, read_entry).ok()?;
+                let partitions = entries.len();
+                Some((Self::Leader { target, step, timeout_ms, entries }, partitions))
+            }
+            _ => None,
+        }
     }
 }
 
@@ -213,6 +283,48 @@ impl Response {
     }
 }
 
+/// The response to a [`Request::Batch`]: the error code and the remaining bytes of the response to each request.
+pub fn encode_batch(responses: &[(i16, Vec<u8>)]) -> Vec<u8> {
+    encoded(|writer| {
+        writer.array(responses, |writer, (code, rest)| {
+            writer.int16(*code);
+            writer.bytes(rest);
+        });
+    })
+}
+
+/// Reads what [`encode_batch`] wrote.
+pub fn decode_batch(bytes: &[u8]) -> Option<Vec<(i16, &[u8])>> {
+    let reader = &mut Reader::new(bytes, Encoding::Flexible);
+    read_array(reader, TOPICS_MAX, |reader| Ok((reader.int16()?, read_bytes(reader)?))).ok()
+}
+
+/// The response to a [`Request::DescribeDisks`].
+pub fn encode_disks(disks: &[Disk]) -> Vec<u8> {
+    encoded(|writer| {
+        writer.array(disks, |writer, disk| {
+            writer.int64(disk.total_bytes as i64);
+            writer.int64(disk.usable_bytes as i64);
+            writer.array(&disk.logs, |writer, (id, bytes)| {
+                writer.uuid(id.topic_id);
+                writer.int32(id.partition);
+                writer.int64(*bytes as i64);
+            });
+        });
+    })
+}
+
+/// Reads what [`encode_disks`] wrote.
+pub fn decode_disks(bytes: &[u8]) -> Option<Vec<Disk>> {
+    Reader::new(bytes, Encoding::Flexible).array(17, read_disk).ok()
+}
+
+fn encoded(write: impl FnOnce(&mut Writer<'_>)) -> Vec<u8> {
+    let mut bytes = BytesMut::new();
+    write(&mut Writer::new(&mut bytes, Encoding::Flexible));
+    bytes.into()
+}
+
 fn write_pair(writer: &mut Writer<'_>, (key, value): (&String, &String)) {
     writer.string(key);
     writer.string(value);
@@ -239,8 +351,19 @@ fn read_target(reader: &mut Reader<'_>) -> Result<Target, WireError> {
 
 fn read_entry<'a>(reader: &mut Reader<'a>) -> Result<Entry<'a>, WireError> {
     let (partition, start, at) = (reader.int32()?, reader.int64()?, reader.int64()?);
+    Ok(Entry { partition, start, at, records: read_bytes(reader)? })
+}
+
+fn read_disk(reader: &mut Reader<'_>) -> Result<Disk, WireError> {
+    let (total_bytes, usable_bytes) = (reader.int64()? as u64, reader.int64()? as u64);
+    let logs = reader.array(28, |reader| Ok((reader.uuid()?, reader.int32()?, reader.int64()?)))?;
+    let logs = logs.into_iter().map(|(topic_id, index, bytes)| (TopicIdPartition::new(topic_id, index), bytes as u64));
+    Ok(Disk { total_bytes, usable_bytes, logs: logs.collect() })
+}
+
+fn read_bytes<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], WireError> {
     let length = read_length(reader, usize::MAX)?;
-    Ok(Entry { partition, start, at, records: reader.take(length)? })
+    reader.take(length)
 }
 
 fn read_pair(reader: &mut Reader<'_>) -> Result<(String, String), WireError> {

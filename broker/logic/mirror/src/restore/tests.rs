@@ -92,3 +92,42 @@ fn a_request_that_is_cut_off_or_too_long_is_refused() {
     assert!((0..bytes.len()).all(|length| Request::decode(&bytes[..length]).is_none()));
     assert_eq!(Request::decode(&request(PARTITIONS_MAX + 1).encode()), None);
 }
+
+#[test]
+fn a_batch_has_limits_and_only_requests_that_name_a_topic() {
+    let begin = |partitions| {
+        let configs = [("retention.ms".to_owned(), "1".to_owned())].into();
+        Request::Begin(NewTopic {
+            name: "t".to_owned(),
+            restore_id: Uuid::max(),
+            partitions,
+            replication_factor: 1,
+            configs,
+        })
+    };
+    for (requests, is_valid) in [
+        (vec![begin(100); TOPICS_MAX], true),
+        (vec![begin(1); TOPICS_MAX + 1], false),
+        (vec![begin(10_001)], true),
+        (vec![begin(10_000), begin(-1), begin(1)], false),
+        (vec![Request::ListCopied], false),
+        (vec![Request::Batch(Vec::new())], false),
+    ] {
+        let bytes = Request::Batch(requests.clone()).encode();
+        assert_eq!(Request::decode(&bytes), is_valid.then_some(Request::Batch(requests)));
+        assert_eq!(Request::decode(&bytes[..bytes.len() - 1]), None);
+    }
+}
+
+#[test]
+fn the_responses_for_batches_and_disks_are_read_whole_or_not_at_all() {
+    let bytes = encode_batch(&[(0, b"ok".to_vec()), (29, Vec::new())]);
+    assert_eq!(decode_batch(&bytes), Some(vec![(0, &b"ok"[..]), (29, &b""[..])]));
+    assert!((0..bytes.len()).all(|length| decode_batch(&bytes[..length]).is_none()));
+
+    let logs = [(milena_protocol::TopicIdPartition::new(Uuid::max(), 3), 7)].into();
+    let disks = vec![space::Disk { total_bytes: u64::MAX, usable_bytes: 1 << 63, logs }, space::Disk::default()];
+    let bytes = encode_disks(&disks);
+    assert_eq!(decode_disks(&bytes), Some(disks));
+    assert!((0..bytes.len()).all(|length| decode_disks(&bytes[..length]).is_none()));
+}

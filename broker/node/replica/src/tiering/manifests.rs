@@ -9,7 +9,7 @@ use milena_object_store::Failure;
 use milena_protocol::Offset;
 use milena_storage::Reason;
 use milena_tier::{Catalog, Object, ObjectId, Successor, check_successor, is_upload_due, needs_restart};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, timeout};
 
 use super::gap::{self, Verdict};
 use super::garbage::Garbage;
@@ -43,7 +43,7 @@ pub(super) async fn keep(led: &LedPartition) {
             Ok(has_committed) => {
                 backoff.on_success();
                 if !has_committed {
-                    sleep(manifests.pause()).await;
+                    _ = timeout(manifests.pause(), led.partition.tier_state.upload_wanted.notified()).await;
                 }
             }
             Err(error) => {

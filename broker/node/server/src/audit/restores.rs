@@ -23,7 +23,7 @@ enum Kind {
 }
 
 impl RestoreStep {
-    /// `None` for a request that only reads.
+    /// `None` for a request that only reads, and for a batch, whose requests are audited one by one.
     pub(crate) fn of(request: Request<'_>) -> Option<Self> {
         let (topic, restore_id, kind) = match request {
             Request::Begin(topic) => (topic.name, topic.restore_id, Kind::Begin),
@@ -34,6 +34,9 @@ impl RestoreStep {
             }
             Request::ListUnfinished
             | Request::ListCopied
+            | Request::ListSchemaTopics
+            | Request::DescribeDisks(_)
+            | Request::Batch(_)
             | Request::Plan(_)
             | Request::Leader { step: Step::Positions, .. } => return None,
         };

@@ -69,7 +69,7 @@ async fn plan_topic(
     configs: BTreeMap<String, String>,
 ) -> Outcome<Status> {
     let topic = NewTopic { name: name.to_owned(), restore_id, partitions: 1, replication_factor: 1, configs };
-    Box::pin(restore::plan(client, &topic)).await
+    Box::pin(restore::plan(client, &[topic])).await?.remove(0)
 }
 
 /// A broker's message, to be continued as a sentence.

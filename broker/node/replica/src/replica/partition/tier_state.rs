@@ -15,6 +15,8 @@ pub struct TierState {
     /// Local retention waits to remove the records below this offset.
     wanted_end: AtomicI64,
     is_wanted: Notify,
+    /// Ends the pause of the leader's upload task.
+    pub(crate) upload_wanted: Notify,
 }
 
 impl TierState {
@@ -25,6 +27,7 @@ impl TierState {
             verified_end: AtomicI64::new(0),
             wanted_end: AtomicI64::new(0),
             is_wanted: Notify::new(),
+            upload_wanted: Notify::new(),
         }
     }
 

@@ -46,6 +46,24 @@ impl Partition {
         self.reader.epoch_for_offset(offset).or_else(|| self.tier().and_then(of_tier)).unwrap_or(-1)
     }
 
+    /// Makes the leader upload its closed segments now, and returns their number. Segments that must wait for the end of a
+    /// transaction, or for `remote.copy.lag.*`, do not count.
+    pub fn request_uploads(&self) -> u64 {
+        let Some(tier) = self.tier() else { return 0 };
+        let config = self.config();
+        let is_delayed = config.remote_copy_lag_ms != 0 && config.remote_copy_lag_bytes != 0;
+        if config.remote_log_copy_disable || is_delayed {
+            return 0;
+        }
+
+        let (closed, _) = self.reader.closed_from(tier.end());
+        let (unstable, _) = self.reader.closed_from(self.last_stable_offset());
+        if closed > unstable {
+            self.tier_state.upload_wanted.notify_one();
+        }
+        closed.saturating_sub(unstable)
+    }
+
     pub(crate) fn remote(&self) -> Result<&Arc<Remote>, TierError> {
         self.host
             .remote

@@ -13,7 +13,7 @@
 //! | VerifyPartition | ALTER on the cluster, DESCRIBE on the topic | JSON (`milena_metrics::verification`) | JSON, or a message after an error |
 //! | RecoverPartitions | ALTER on the cluster, DESCRIBE on the topic | JSON (`milena_integrity::recovery::api`) | JSON, or a message after an error |
 //! | HoldCommits | WRITE on the transactional id `milena-backup` | `milena_coordinator::transaction::hold` | the same module |
-//! | RestoreTopic | CREATE and WRITE on the topic | a topic, or saved batches (`milena_mirror::restore`) | its state, or a message after an error |
+//! | RestoreTopic | CREATE and WRITE on each topic; for disks, DESCRIBE or CLUSTER_ACTION on the cluster | topics, or saved batches (`milena_mirror::restore`) | their states, or a message after an error |
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

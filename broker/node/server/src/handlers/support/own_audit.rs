@@ -4,6 +4,7 @@ use milena_coordinator::transaction::hold;
 use milena_metadata::acl::AclOperation::Alter;
 use milena_metrics::verification::{self, Verification};
 use milena_mirror::api::Request as MirrorRequest;
+use milena_mirror::restore::{Request as RestoreRequest, decode_batch};
 use milena_replica::scrubbing::recovery_api;
 use serde::de::DeserializeOwned;
 
@@ -58,9 +59,22 @@ pub(super) fn recover_partitions(context: &Context<'_>, body: &[u8]) -> End {
 }
 
 pub(super) fn restore_topic(context: &Context<'_>, body: &[u8]) -> End {
-    let Some(request) = milena_mirror::restore::Request::decode(body) else {
-        return pending(context, context.api_name(), Unread);
+    let requests = match RestoreRequest::decode(body) {
+        Some(RestoreRequest::Batch(requests)) => requests,
+        Some(request) => return restore_step(context, request),
+        None => return pending(context, context.api_name(), Unread),
     };
+    let ends: Vec<End> = requests.into_iter().map(|request| restore_step(context, request)).collect();
+    Some(Box::new(move |(_, body): &Response| {
+        for (end, (code, _)) in ends.into_iter().zip(decode_batch(body).unwrap_or_default()) {
+            if let Some(end) = end {
+                end(&(code, Vec::new()));
+            }
+        }
+    }))
+}
+
+fn restore_step(context: &Context<'_>, request: RestoreRequest<'_>) -> End {
     let step = RestoreStep::of(request)?;
     pending(context, step.action(), step)
 }

@@ -1,24 +1,29 @@
 //! RestoreTopic, a request of our own (`milena_mirror::restore`): creates a topic, and fills it with saved batches.
 //!
 //! Order of checks: the body, Create on the cluster or the topic, Write on the topic, whether the broker is joined, the restore's id.
-//! Every step needs both permissions, because saved batches may hold markers and any producer's id.
+//! Every step needs both permissions, because saved batches may hold markers and any producer's id. Each topic of a batch is
+//! checked by itself.
 
 mod leader;
+mod space;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use milena_metadata::acl::AclOperation::{Create, Describe, Write};
+use milena_metadata::acl::AclOperation::{ClusterAction, Create, Describe, Write};
 use milena_metadata::decide::Call;
 use milena_metadata::image::ConfigMap;
 use milena_metadata::mirror::{ChangeMirror, MirrorChange, MirrorOutcome, MirroredTopic, RESTORE, RestoredTopic};
 use milena_metadata::quota::QuotaClient;
 use milena_metadata::topic_config;
 use milena_mirror::configs::EFFECTIVE;
-use milena_mirror::restore::{NewTopic, Request, Response, State, Status, Step};
+use milena_mirror::restore::space::TIERING;
+use milena_mirror::restore::{NewTopic, Request, Response, State, Status, Step, encode_batch, encode_disks};
 
 use super::permission::{OnCluster, OnTopic};
 use super::throttling;
@@ -31,6 +36,7 @@ use crate::registry_topic;
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An error code, and a message for the user.
+#[derive(Clone)]
 struct Failure {
     code: i16,
     message: String,
@@ -44,34 +50,82 @@ impl Failure {
 
 /// Returns the error code and the rest of the response body.
 pub(super) async fn handle(context: &Context<'_>, body: &[u8]) -> (i16, Vec<u8>) {
-    match serve(context, body).await {
-        Ok(response) => {
-            (0, Response { throttle_time_ms: context.connection.state.mute.time_ms(), ..response }.encode())
+    match Request::decode(body) {
+        Some(Request::Batch(requests)) => (0, encode_batch(&serve_all(context, requests, body.len()).await)),
+        Some(request) => serve_all(context, vec![request], body.len()).await.remove(0),
+        None => with_code(Err(malformed())),
+    }
+}
+
+/// Serves the requests concurrently, so that they share the entries of the metadata log and the waits for followers.
+async fn serve_all(context: &Context<'_>, requests: Vec<Request<'_>>, body_bytes: usize) -> Vec<(i16, Vec<u8>)> {
+    if requests.iter().any(is_append) {
+        throttling::charge_produced(context, body_bytes);
+    }
+
+    let (mut admissions, mut appends) = (Vec::new(), space::Appends::default());
+    for request in &requests {
+        let admission = request.topic().map_or(Ok(()), |topic| admit(context, topic));
+        if admission.is_ok()
+            && let Request::Leader { target, step: Step::Append, entries, .. } = request
+        {
+            appends.add(context.node, target, entries);
         }
+        admissions.push(admission);
+    }
+    let room = Box::pin(appends.check(context.node)).await;
+
+    let mut calls = Vec::new();
+    for (request, admission) in requests.into_iter().zip(admissions) {
+        let admission = if is_append(&request) { admission.and(room.clone()) } else { admission };
+        calls.push(Box::pin(serve(context, request, admission)));
+    }
+    let outcomes = join_all(calls).await;
+    outcomes.into_iter().map(with_code).collect()
+}
+
+fn is_append(request: &Request<'_>) -> bool {
+    matches!(request, Request::Leader { step: Step::Append, .. })
+}
+
+async fn serve(
+    context: &Context<'_>,
+    request: Request<'_>,
+    admission: Result<(), Failure>,
+) -> Result<Vec<u8>, Failure> {
+    admission?;
+    let validate_only = matches!(request, Request::Plan(_));
+    let response = match request {
+        Request::ListUnfinished => list(context, |topic| topic.restore_id.is_some()),
+        Request::ListCopied => list(context, |_| true),
+        Request::ListSchemaTopics => visible(context, context.node.image().schema_topics()),
+        Request::DescribeDisks(topic_ids) => {
+            if !OnCluster::listed(ClusterAction).allows(context) {
+                let denied = |error| Failure::new(error, "You lack the permission Describe on the cluster.");
+                OnCluster::listed(Describe).check(context).map_err(denied)?;
+            }
+            return Ok(encode_disks(&space::disks(context.node, &topic_ids).await));
+        }
+        Request::Plan(topic) | Request::Begin(topic) => {
+            Response { status: Box::pin(begin(context, topic, validate_only)).await?, ..Response::default() }
+        }
+        Request::Leader { target, step, timeout_ms, entries } => {
+            Box::pin(leader::serve(context.node, &target, step, timeout_ms, &entries)).await?
+        }
+        Request::Batch(_) => return Err(malformed()),
+    };
+    Ok(Response { throttle_time_ms: context.connection.state.mute.time_ms(), ..response }.encode())
+}
+
+fn with_code(outcome: Result<Vec<u8>, Failure>) -> (i16, Vec<u8>) {
+    match outcome {
+        Ok(body) => (0, body),
         Err(Failure { code, message }) => (code, message.into_bytes()),
     }
 }
 
-async fn serve(context: &Context<'_>, body: &[u8]) -> Result<Response, Failure> {
-    let request = Request::decode(body).ok_or_else(|| {
-        Failure::new(ResponseError::InvalidRequest, "The request is not in a format that this broker supports.")
-    })?;
-    let validate_only = matches!(request, Request::Plan(_));
-    match request {
-        Request::ListUnfinished => Ok(list(context, |topic| topic.restore_id.is_some())),
-        Request::ListCopied => Ok(list(context, |_| true)),
-        Request::Plan(topic) | Request::Begin(topic) => {
-            admit(context, &topic.name)?;
-            Ok(Response { status: Box::pin(begin(context, topic, validate_only)).await?, ..Response::default() })
-        }
-        Request::Leader { target, step, timeout_ms, entries } => {
-            if step == Step::Append {
-                throttling::charge_produced(context, body.len());
-            }
-            admit(context, &target.name)?;
-            Box::pin(leader::serve(context.node, &target, step, timeout_ms, &entries)).await
-        }
-    }
+fn malformed() -> Failure {
+    Failure::new(ResponseError::InvalidRequest, "The request is not in a format that this broker supports.")
 }
 
 fn admit(context: &Context<'_>, topic: &str) -> Result<(), Failure> {
@@ -96,8 +150,13 @@ fn list(context: &Context<'_>, is_wanted: fn(&MirroredTopic) -> bool) -> Respons
     let image = context.node.image();
     let wanted = image.mirrors.unstopped_topics().filter(|(_, topic)| is_wanted(topic));
     let names = wanted.filter_map(|(id, _)| Some(&image.topics.by_id(id)?.name));
-    let visible = names.filter(|name| OnTopic::listed(Describe).allows(context, name));
-    Response { topics: visible.map(ToString::to_string).collect(), ..Response::default() }
+    visible(context, names.map(|name| &**name))
+}
+
+/// Lists each of these topics that the client may describe, once.
+fn visible<'a>(context: &Context<'_>, names: impl Iterator<Item = &'a str>) -> Response {
+    let names: BTreeSet<&str> = names.filter(|name| OnTopic::listed(Describe).allows(context, name)).collect();
+    Response { topics: names.into_iter().map(str::to_owned).collect(), ..Response::default() }
 }
 
 async fn begin(context: &Context<'_>, mut topic: NewTopic, validate_only: bool) -> Result<Status, Failure> {
@@ -129,7 +188,8 @@ async fn begin(context: &Context<'_>, mut topic: NewTopic, validate_only: bool) 
         None => return Err(deleted(&name)),
     };
     let resolved = topic_config::resolve(&own, &node.layers(&image)).into_iter();
-    let configs = resolved.filter(|it| EFFECTIVE.contains(&it.name)).map(|it| (it.name.to_owned(), it.value)).collect();
+    let shown = resolved.filter(|it| EFFECTIVE.contains(&it.name) || TIERING.contains(&it.name));
+    let configs = shown.map(|it| (it.name.to_owned(), it.value)).collect();
     Ok(Status { state, topic_id, configs, refused_configs })
 }
 

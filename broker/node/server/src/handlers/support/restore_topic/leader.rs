@@ -90,6 +90,7 @@ pub(super) async fn serve(
             }
             for (led, entry) in &all {
                 led.checked(led.until_committed(entry.at).await).await?;
+                led.partition.request_uploads();
             }
             Box::pin(raise_starts(node, &all)).await?;
         }
@@ -100,7 +101,7 @@ pub(super) async fn serve(
 }
 
 /// The state of the topic, if the client's restore has created it.
-fn state_of(node: &Node, target: &Target) -> Result<State, Failure> {
+pub(super) fn state_of(node: &Node, target: &Target) -> Result<State, Failure> {
     let (image, name) = (node.replicas.host().newest_image(), &target.name);
     let topic = image.topics.by_name(name).filter(|it| it.id == target.topic_id).ok_or_else(|| deleted(name))?;
     let restored = image.mirrors.topic(topic.id).filter(|it| it.restore_id == Some(target.restore_id));
