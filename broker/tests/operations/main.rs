@@ -7,4 +7,5 @@ mod doctor;
 mod metrics;
 mod overlay;
 mod rebalance;
+mod restores;
 mod small_disk;

@@ -8,6 +8,7 @@ mod bank;
 mod command;
 mod damage;
 mod histories;
+mod many;
 mod neighbours;
 mod proxy;
 mod records;
@@ -65,6 +66,7 @@ const CASES: &[(&str, Case)] = &[
     ("recreated-topic", (Milena, ONE, ONE, S3, histories::recreated_topic)),
     ("deleted-records", (Milena, ONE, ONE, S3, histories::deleted_records)),
     ("killed-restore", (Milena, ONE, THREE, S3, restores::killed)),
+    ("many-topics", (Milena, ONE, ONE, S3, many::small_topics)),
     ("restore-options", (Milena, ONE, ONE, S3, restores::options)),
     ("retention", (Milena, ONE, ONE, S3, restores::retention)),
     ("schemas", (Milena, ONE, ONE, S3, restores::schemas)),
