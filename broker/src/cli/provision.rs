@@ -66,7 +66,11 @@ pub(super) async fn create_scram_user(node: &Node, mechanism: ScramMechanism, us
         Err(error) => Some(error),
     };
     if let Some(error) = error {
-        tracing::error!(target: "milena", "cannot create the SCRAM user {}: {error}", user.name);
+        tracing::error!(
+            target: "milena",
+            "cannot create the SCRAM user {}: {error}. Fix the cause, and restart the broker",
+            user.name
+        );
     }
 }
 
@@ -106,7 +110,7 @@ pub(super) async fn create_topics(node: &Node, topics: Vec<CreatableTopic>) -> V
             Err(reason) => {
                 tracing::error!(
                     target: "milena",
-                    "cannot create the topic {} from KAFKA_CREATE_TOPICS: {reason}",
+                    "cannot create the topic {} from KAFKA_CREATE_TOPICS: {reason}. The broker runs without this topic",
                     topic.name.0
                 );
             }

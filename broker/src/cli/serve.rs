@@ -132,7 +132,8 @@ async fn serve(
     if let Some(reason) = failure {
         tracing::error!(
             target: "kafka.server.BrokerServer",
-            "the broker is shutting down because of a fatal error: {reason}"
+            "the broker is shutting down because of a fatal error: {reason}. Fix the cause, and restart the broker. \
+             For a full or failed disk, see docs/recovery.md"
         );
     }
     monitoring.stopping();
@@ -167,7 +168,10 @@ async fn announce(
     }
     monitoring.users_exist();
     let topics = provision::topics(variables).unwrap_or_else(|error| {
-        tracing::error!(target: "milena", "cannot create any topic from KAFKA_CREATE_TOPICS: {error}");
+        tracing::error!(
+            target: "milena",
+            "cannot create any topic from KAFKA_CREATE_TOPICS: {error}. Correct the variable"
+        );
         Vec::new()
     });
     let waiting = provision::create_topics(node, topics).await;

@@ -102,7 +102,10 @@ fn warn_of(Losses { missing, changed }: Losses) {
             schemas. These ids are not reused for other schemas. Import the lost schemas again");
     }
     if changed > 0 {
-        tracing::error!(target: LOGGER, "The topic of the schema registry now has different schemas for {changed} ids. \
-            Older records with these ids are decoded incorrectly");
+        tracing::error!(
+            target: LOGGER,
+            "The topic of the schema registry now has different schemas for {changed} ids. Older records with these \
+             ids are decoded incorrectly. Decode them with their producers' schemas"
+        );
     }
 }

@@ -58,7 +58,8 @@ const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 pub enum LogDirError {
     /// Another process holds it.
     #[error(
-        "failed to acquire lock on file .lock in {}. A Kafka instance in another process or thread is using this directory.",
+        "failed to acquire lock on file .lock in {}. A Kafka instance in another process or thread is using this \
+         directory. Find that process with \"fuser -v\" on the file.",
         .0.display()
     )]
     Locked(PathBuf),

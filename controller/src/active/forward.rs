@@ -129,7 +129,10 @@ async fn send(pool: &Pool, leader: NodeId, request: &Request) -> Result<Submitte
     }
 
     let operation = Encoded::new(&request.operation).map_err(|error| {
-        tracing::error!("Cannot send an operation on the cluster metadata to the active controller: {error}");
+        tracing::error!(
+            "Cannot send an operation on the cluster metadata to the active controller: {error}. If it is too large, \
+             repeat the change in smaller requests"
+        );
         SubmitError::OutcomeUnknown
     })?;
     // The timeout is computed after connecting, which may be slow. The leader must not decide a request that its caller

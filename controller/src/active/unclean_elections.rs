@@ -62,7 +62,8 @@ impl UncleanElection {
             ),
             Basis::Unclean => format!(
                 "UNCLEAN partition change for {partition}: setting new leader to {leader} using an unclean election. \
-                 This leader may lack committed records, which an offline replica or disk may still have"
+                 This leader may lack committed records, which an offline replica or disk may still have. When that \
+                 replica returns, look for them with \"milena storage aside\""
             ),
         }
     }

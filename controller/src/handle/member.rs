@@ -125,7 +125,9 @@ impl Member {
         if let Some(thread) = thread
             && thread.join().is_err()
         {
-            tracing::error!("The controller's thread panicked. This is a bug in Milena, please report it");
+            tracing::error!(
+                "The controller's thread panicked. This is a bug in Milena, please report it. Restart this node"
+            );
         }
     }
 }
@@ -198,7 +200,10 @@ impl Parts {
             () = node.make_snapshots(limits) => {}
             () = joining => {}
             // Raft does not recover, so waiting callers must fail at once.
-            reason = node.failed() => tracing::error!("The metadata quorum failed: {reason}"),
+            reason = node.failed() => tracing::error!(
+                "The metadata quorum failed: {reason}. Fix the cause, and restart this node. For a full or failed \
+                 disk, see docs/recovery.md"
+            ),
             // The others refuse this copy of the metadata log.
             () = peers.starts.until_refused() => {
                 tracing::error!("The controller is shutting down: {}", StartError::OlderCopy);
@@ -211,7 +216,7 @@ impl Parts {
         }
         drop(writer);
         if let Err(error) = node.shutdown().await {
-            tracing::error!("The metadata log was not closed cleanly: {error}");
+            tracing::error!("The metadata log was not closed cleanly: {error}. Check the disk");
         }
         published.close();
     }

@@ -108,7 +108,7 @@ impl Tls {
             Err(_) => tracing::warn!(
                 target: LOGGER,
                 "The volume of the keystore or truststore is not responding. Changes of these files take effect when \
-                 it responds again"
+                 it responds again. Check the mount"
             ),
         }
         self.loaded().ok_or_else(|| "the volume of the keystore or truststore is not responding".into())
@@ -165,7 +165,8 @@ impl Tls {
                 let stays = if in_part.is_ok() { "keystore stays" } else { "keystore and truststore stay" };
                 tracing::error!(
                     target: LOGGER,
-                    "Reloading the TLS files failed, so the previous {stays} in use: {error}"
+                    "Reloading the TLS files failed, so the previous {stays} in use: {error}. Correct the file or its \
+                     password, because a restart would fail too"
                 );
                 in_part.unwrap_or(earlier)
             }

@@ -66,14 +66,19 @@ impl LiveConfig {
         let set = overlay(&self.static_config, &readable(default), &readable(own));
         match self.providers.resolve_dynamic(&set, &self.static_config) {
             Ok(resolved) => self.tls.reconfigure(&resolved),
-            Err(error) => tracing::error!("The changed TLS configs were not applied to any listener: {error}"),
+            Err(error) => tracing::error!(
+                "The changed TLS configs were not applied to any listener: {error}. The previous keystores and \
+                 truststores stay in use. Restore the secret, and set the config again"
+            ),
         }
         match read(&set) {
             Ok(settings) => {
                 self.settings.store(Arc::new(settings));
                 self.changes.send_replace(());
             }
-            Err(error) => tracing::error!("The changed broker configs were not applied: {error}"),
+            Err(error) => tracing::error!(
+                "The changed broker configs were not applied: {error}. Correct or delete that dynamic config"
+            ),
         }
     }
 

@@ -182,7 +182,10 @@ impl TlsListeners {
             match listener.settings(name, set) {
                 Ok(settings) => listener.tls.reconfigure(settings),
                 Err(error) => {
-                    tracing::error!("The changed TLS configs were not applied to the listener {name}: {error}");
+                    tracing::error!(
+                        "The changed TLS configs were not applied to the listener {name}: {error}. Correct or delete \
+                         that dynamic config"
+                    );
                 }
             }
         }

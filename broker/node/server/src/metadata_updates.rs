@@ -129,7 +129,7 @@ fn log_new_join_blockers(before: &MetadataImage, after: &MetadataImage) {
         tracing::error!(
             target: "milena.moving",
             "The cluster now has a setting that this joined broker cannot apply, and that prevents its next startup: \
-             {refusal}"
+             {refusal}. Undo that change, or give the broker back to Apache Kafka (see docs/joining.md)"
         );
     }
 }

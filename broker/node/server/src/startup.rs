@@ -559,7 +559,8 @@ fn warn_of_missing_brokers(config: &ServerConfig, brokers: usize, has_topic: imp
             tracing::warn!(
                 target: "kafka.server.KafkaServer",
                 "{key}.replication.factor={factor} is more than the current number of brokers ({brokers}): {what} are \
-                 unavailable until enough brokers have joined"
+                 unavailable until enough brokers have joined. On a single node, set this key to 1 and restart the \
+                 broker"
             );
         }
     }

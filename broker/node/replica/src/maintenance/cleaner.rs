@@ -205,7 +205,13 @@ impl Shared {
         let shared = Arc::clone(self);
         let name = format!("kafka-log-cleaner-thread-{id}");
         let started = std::thread::Builder::new().name(name).spawn(move || shared.run(id, is_needed));
-        started.inspect_err(|error| tracing::error!(target: TARGET, "cannot start a cleaner thread: {error}")).ok()
+        if let Err(error) = &started {
+            tracing::error!(
+                target: TARGET,
+                "cannot start a cleaner thread: {error}. Raise TasksMax or ulimit -u, and restart the broker"
+            );
+        }
+        started.ok()
     }
 
     fn run(&self, id: usize, is_needed: impl Fn(&Self) -> bool) {
@@ -397,7 +403,8 @@ impl Shared {
                         target: TARGET,
                         "{} keeps {} batches of tombstones and transaction markers for longer than \
                          delete.retention.ms. They stay until every replica has compacted its log past them. The \
-                         slowest replica has compacted only the offsets below {}",
+                         slowest replica has compacted only the offsets below {}. If a broker is down, start it or \
+                         reassign its partitions",
                         partition.topic_partition, stats.held_batches, partition.published().cleaned_everywhere
                     );
                 }
@@ -479,7 +486,9 @@ impl Shared {
             CleaningError::Read(ReadError::Undecodable(reason)) => {
                 tracing::warn!(
                     target: TARGET,
-                    "{name} is marked as uncleanable until the broker restarts, so it is not compacted: {reason}"
+                    "{name} is marked as uncleanable until the broker restarts, so it is not compacted: {reason}. If a \
+                     record exceeds max.decompressed.message.bytes, raise that limit, which needs no restart. \
+                     Otherwise find the producer of the batch"
                 );
                 let attempt = (partition.log_dir(), log.config().record_bytes_max());
                 self.logs.uncleanable.lock().insert(partition.id(), attempt);

@@ -192,7 +192,8 @@ impl Due {
             if let Err(error) = deletion.execute(disk) {
                 tracing::error!(
                     target: "kafka.log.LogManager",
-                    "Cannot remove deleted log files from the disk: {error}"
+                    "Cannot remove deleted log files from the disk: {error}. Check the owner of the files, and restart \
+                     the broker"
                 );
                 if error.is_device_failure() {
                     directories.fail(log_dir, &error);
@@ -229,7 +230,8 @@ fn read_ages(partition: &Partition, now: TimeBounds) {
         tracing::warn!(
             target: "kafka.log.UnifiedLog",
             "[UnifiedLog partition={}] The oldest remaining segment has a timestamp in the future, so retention.ms \
-             deletes neither this segment nor later ones. Check the clocks of the producers",
+             deletes neither this segment nor later ones. Check the clocks of the producers, and set \
+             message.timestamp.after.max.ms. To free the disk space, use milena delete-records",
             partition.topic_partition
         );
     }
@@ -271,7 +273,8 @@ pub(crate) fn retain(node: &ReplicaNode, partition: &Partition) {
         Err(error) => {
             tracing::error!(
                 target: "kafka.log.LogManager",
-                "Cannot apply retention to {}: {error}", partition.topic_partition
+                "Cannot apply retention to {}: {error}. Check the disk and the owner of the files",
+                partition.topic_partition
             );
         }
     }

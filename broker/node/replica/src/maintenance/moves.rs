@@ -72,7 +72,8 @@ impl Copiers {
                 if !matches!(error, MoveError::Stopped | MoveError::Offline) {
                     tracing::error!(
                         target: TARGET,
-                        "Failed to move {name} to {to}, so it stays in its current log dir: {error}"
+                        "Failed to move {name} to {to}, so it stays in its current log dir: {error}. Fix the cause, \
+                         and repeat the move"
                     );
                 }
                 self.report_error(&wanted, error);

@@ -216,7 +216,7 @@ impl Replicas {
         if tried.is_empty() {
             tracing::error!(
                 target: "kafka.log.LogManager",
-                "Cannot create a replica of {name}: no log dir is available"
+                "Cannot create a replica of {name}: no log dir is available. See the earlier errors about log dirs"
             );
         }
         if is_full {

@@ -468,7 +468,10 @@ impl Directories {
         let begun = self.with(log_dir, begin)?;
         let log = begun.inspect_err(|error| {
             let path = self.path(log_dir).display();
-            tracing::error!(target: "kafka.log.LogManager", "Cannot move {name} to {path}: {error}");
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "Cannot move {name} to {path}: {error}. Fix the cause, and repeat the move"
+            );
             self.on_open_failure(log_dir, error);
         });
         log.ok()
@@ -513,8 +516,8 @@ impl Directories {
                 let quarantined_path = self.free_name((log_dir, dir), &name, image)?;
                 tracing::warn!(
                     target: "kafka.log.LogManager",
-                    "{name} in {} has the log of another topic with the same name: {error}. \
-                     That directory was renamed to {}",
+                    "{name} in {} has the log of another topic with the same name: {error}. That directory was renamed \
+                     to {} and may be the last copy of its records",
                     self.path(log_dir).display(), quarantined_path.display()
                 );
                 dir.create_one(load)?
@@ -550,7 +553,7 @@ impl Directories {
             tracing::warn!(
                 target: "kafka.log.UnifiedLog",
                 "Recovery of {name} discarded {} corrupt bytes at the end of its log, which now ends at offset {}. A \
-                 power failure or a faulty disk can cause this",
+                 power failure or a faulty disk can cause this. Only another replica can restore these records",
                 report.truncated_bytes, log.log_end_offset()
             );
         }

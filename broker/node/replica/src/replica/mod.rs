@@ -77,7 +77,11 @@ fn close_all(partitions: &[&Arc<Partition>], now: Timestamp) -> bool {
         partition.retire();
         if let Err(error) = partition.with_log_blocking(|log| log.close(now)) {
             clean.store(false, Ordering::Release);
-            tracing::error!(target: "kafka.log.LogManager", "cannot close {}: {error}", partition.topic_partition);
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "cannot close {}: {error}. Check the disk",
+                partition.topic_partition
+            );
         }
     });
     clean.into_inner()

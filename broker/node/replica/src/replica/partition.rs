@@ -435,7 +435,10 @@ impl Partition {
             if let Err(error) = env::blocking(FewTasks::OfReplication, || self.follow_log_start(log, log_start_offset))
             {
                 let name = &self.topic_partition;
-                tracing::error!(target: "kafka.log.LogManager", "Cannot delete the oldest records of {name}: {error}");
+                tracing::error!(
+                    target: "kafka.log.LogManager",
+                    "Cannot delete the oldest records of {name}: {error}. Check the disk and the owner of the files"
+                );
             }
             // Without progress, the core would repeat the request at once.
             if log.log_start_offset() >= log_start_offset || log.is_offline() {

@@ -121,7 +121,11 @@ impl Replicas {
 
     fn keep_log(&self, partition: &Partition, log: &mut Log, own_from: Option<Offset>, now: Timestamp) {
         if let Err(error) = log.close(now) {
-            tracing::error!(target: "kafka.log.LogManager", "cannot close {}: {error}", partition.topic_partition);
+            tracing::error!(
+                target: "kafka.log.LogManager",
+                "cannot close {}: {error}. Check the disk",
+                partition.topic_partition
+            );
         }
         self.directories.quarantine(partition.log_dir(), &partition.topic_partition, own_from);
         self.directories.decrement_partitions(partition.log_dir());
@@ -134,7 +138,9 @@ impl Replicas {
                 self.schedule_deletion(partition.log_dir(), deletion);
             }
             Err(error) => tracing::error!(
-                target: "kafka.log.LogManager", "cannot delete the directory of {}: {error}", partition.topic_partition
+                target: "kafka.log.LogManager",
+                "cannot delete the directory of {}: {error}. Check the owner of the files, and restart the broker",
+                partition.topic_partition
             ),
         }
     }

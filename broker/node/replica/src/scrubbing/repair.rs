@@ -197,7 +197,11 @@ impl Scrubber {
         }
 
         if let Some(topic) = self.node.image().topics.by_id(partition_id.topic_id) {
-            tracing::warn!(target: TARGET, "{}-{} cannot be repaired yet, because {reason}", topic.name, partition_id.partition);
+            tracing::warn!(
+                target: TARGET,
+                "{}-{} cannot be repaired yet, because {reason}. The broker will retry",
+                topic.name, partition_id.partition
+            );
         }
     }
 

@@ -283,7 +283,9 @@ impl Scrubber {
                     events::emit(Event::CorruptionFound(partition.topic_partition.clone()));
                     tracing::error!(
                         target: TARGET,
-                        "A scrub (check of the stored data) found corruption in {}: {reason}", partition.topic_partition
+                        "A scrub (check of the stored data) found corruption in {}: {reason}. Check the disk. \"milena \
+                         doctor\" shows the state of the repair",
+                        partition.topic_partition
                     );
                 }
             }

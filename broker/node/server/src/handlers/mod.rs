@@ -449,7 +449,11 @@ fn encode_with<E: std::fmt::Display>(
     let mut frame = BytesMut::with_capacity(size + 16);
     head.put(&mut frame);
     if let Err(error) = write(&mut frame) {
-        tracing::error!(target: "kafka.server.KafkaApis", "cannot encode {} v{}: {error}", head.api_name(), head.version);
+        tracing::error!(
+            target: "kafka.server.KafkaApis",
+            "cannot encode {} v{}: {error}. Please report this as a bug in Milena, with the client's name and version",
+            head.api_name(), head.version
+        );
         return Reply::Close("the response cannot be encoded".to_owned());
     }
     Reply::Response(finish(frame), outcome)

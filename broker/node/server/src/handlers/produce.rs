@@ -412,7 +412,10 @@ fn error_of_append(failure: &AppendFailure, log_start_offset: i64) -> ProduceErr
         }
         AppendError::UnexpectedAppendOffset(_) => ResponseError::UnknownServerError,
         AppendError::Disk(error) => {
-            tracing::error!(target: "kafka.server.ReplicaManager", "Error processing append operation: {error}");
+            tracing::error!(
+                target: "kafka.server.ReplicaManager",
+                "Error processing append operation: {error}. After an I/O error, check the disk"
+            );
             ResponseError::KafkaStorageError
         }
         // The partition has already logged these errors.

@@ -52,7 +52,8 @@ pub fn replaced(node_id: i32, broker_epoch: i64) {
         target: "kafka.server.BrokerLifecycleManager",
         "[BrokerLifecycleManager id={node_id}] The controller no longer has a registration for broker {node_id} with \
          epoch {broker_epoch}: another process has registered with this node.id, or the broker was unregistered. This \
-         broker cannot rejoin the cluster until it is restarted"
+         broker cannot rejoin the cluster until it is restarted. If it was unregistered, stop it. If two processes \
+         share the node.id, stop one and restart the other"
     );
 }
 

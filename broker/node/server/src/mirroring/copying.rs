@@ -253,7 +253,8 @@ fn warn(link: &Link, all: &[&Arc<LedPartition>], now: Now) {
                 target: LOGGER,
                 "Mirror {mirror} lags by more than half of delete.retention.ms in {which}. If the lag exceeds \
                  delete.retention.ms, the source may remove tombstones before they are copied. The mirror then stops \
-                 copying the topic at the next gap in the source's offsets. Let the mirror catch up"
+                 copying the topic at the next gap in the source's offsets. Let the mirror catch up; until then, \
+                 raising that setting at the source does not help"
             ),
             Notice::LateRecords => tracing::warn!(
                 target: LOGGER,

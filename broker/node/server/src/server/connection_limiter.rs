@@ -308,7 +308,8 @@ async fn resolved(settings: &BrokerSettings) -> BTreeMap<IpAddr, usize> {
                 Ok(found) => addresses.extend(found.into_iter().map(|address| (address, max.max(0) as usize))),
                 Err(error) => tracing::error!(
                     target: "kafka.network.SocketServer",
-                    "max.connections.per.ip.overrides: the host '{host}' cannot be resolved: {error}"
+                    "max.connections.per.ip.overrides: the host '{host}' cannot be resolved: {error}. Its limit does \
+                     not apply. Correct the name, or use an IP address"
                 ),
             }
         }

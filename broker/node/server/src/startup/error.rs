@@ -59,7 +59,10 @@ pub enum StartError {
         dir: String,
     },
     /// `meta.properties` belongs to another cluster.
-    #[error("Invalid cluster.id in: {dir}/meta.properties. Expected {expected}, but read {found}")]
+    #[error(
+        "Invalid cluster.id in: {dir}/meta.properties. Expected {expected}, but read {found}. If this log dir belongs \
+         to another cluster, remove it from log.dirs"
+    )]
     ClusterId {
         /// The id in `meta.properties`.
         found: String,
@@ -71,8 +74,8 @@ pub enum StartError {
     /// Apache Kafka's metadata log is in a directory from which it cannot be adopted.
     #[error(
         "{0} contains an Apache Kafka metadata log (__cluster_metadata-0); nothing was changed. To adopt it (migrate \
-         from Kafka), set metadata.log.dir and the order of log.dirs as they were for Kafka. Otherwise set log.dirs \
-         to other directories"
+         from Kafka), set metadata.log.dir and the order of log.dirs as they were for Kafka. Otherwise set log.dirs to \
+         other directories, to start without Kafka's data"
     )]
     KafkaMetadata(String),
     /// The directories of an Apache Kafka cannot be adopted.
@@ -95,7 +98,8 @@ pub enum StartError {
     /// The metadata log is in another log dir than the configured one. Starting would create an empty cluster.
     #[error(
         "{found} contains this node's metadata log, but the configuration expects it in {expected} (the first of \
-         log.dirs, or metadata.log.dir); nothing was changed. Check whether the order of log.dirs has changed"
+         log.dirs, or metadata.log.dir); nothing was changed. Check whether the order of log.dirs has changed. Restore \
+         that order, or set metadata.log.dir={found}"
     )]
     MetadataElsewhere {
         /// The log dir that has the metadata log.
@@ -125,7 +129,8 @@ pub enum StartError {
     OfZooKeeper(String),
     /// Two log dirs are copies of each other.
     #[error(
-        "{one} and {other} have the same directory.id in meta.properties: one is a copy of the other. Remove one from log.dirs"
+        "{one} and {other} have the same directory.id in meta.properties: one is a copy of the other. Remove one from \
+         log.dirs, and keep the newer one"
     )]
     DuplicateDirectoryId { one: String, other: String },
     /// One partition exists in two log dirs.

@@ -238,13 +238,15 @@ fn log_problems(found: &[FoundDir], offline: &[OfflineDir]) {
     for corruption in online(found).flat_map(LogDir::corrupt_checkpoints) {
         tracing::warn!(
             target: "kafka.log.LogManager",
-            "{corruption}; the file's contents are rebuilt from the logs. Check the disk"
+            "{corruption}; the file's contents are rebuilt from the logs. Check the disk. Records that were removed \
+             with delete-records may reappear"
         );
     }
     for (path, error) in offline {
         tracing::error!(
             target: "kafka.log.LogManager",
-            "Failed to create or validate data directory {}: it is offline until the next restart: {error}",
+            "Failed to create or validate data directory {}: it is offline until the next restart: {error}. Mount or \
+             repair the directory, check its owner, and restart the broker",
             path.display()
         );
     }

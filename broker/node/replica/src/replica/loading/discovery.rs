@@ -49,7 +49,8 @@ struct Candidates {
 fn warn_of_unknown_directory(directory: &PartitionDir) {
     tracing::warn!(
         target: "kafka.log.LogManager",
-        "{} does not belong to any topic of this cluster and is ignored", directory.path.display()
+        "{} does not belong to any topic of this cluster and is ignored. Move it away if you do not need it",
+        directory.path.display()
     );
 }
 
@@ -159,8 +160,8 @@ impl Replicas {
             Some(key) if belongs_here && !found.logs.contains_key(&key) => {
                 tracing::warn!(
                     target: "kafka.log.LogManager",
-                    "{} has no readable partition.metadata file. Based on the directory name, the broker assumes \
-                     topic id {}",
+                    "{} has no readable partition.metadata file. Based on the directory name, the broker assumes topic \
+                     id {}. Check that the topic has the expected records",
                     directory.path.display(), milena_protocol::kafka_uuid::encode(key.topic_id)
                 );
                 found.logs.insert(key, log_dir);
@@ -197,7 +198,8 @@ impl Replicas {
                             tracing::warn!(
                                 target: "kafka.log.LogManager",
                                 "{} is a second log of {}-{index}. The broker ignores this -stray directory and uses \
-                                 the other log. Check which of the two logs has your records",
+                                 the other log. Check which of the two logs has your records. Keep that log under the \
+                                 partition's name, and move the other out of the log dir",
                                 stray.path.display(), topic.name
                             );
                         }
@@ -265,7 +267,7 @@ impl Replicas {
             (Verdict::Waits(_), ..) if evidence.others == Others::Undecided => tracing::warn!(
                 target: "kafka.log.LogManager",
                 "{name} has no log on this broker. The partition will be replicated to this broker when another \
-                 replica becomes the leader"
+                 replica becomes the leader. Start the other replicas"
             ),
             (_, Some(stray), _) => tracing::error!(
                 target: "kafka.log.LogManager",
@@ -277,8 +279,10 @@ impl Replicas {
                 events::emit(Event::RenamedLogsFound(old.path.clone()));
                 tracing::error!(
                     target: "kafka.log.LogManager",
-                    "{name} stays offline: it was moved to another log dir, but cannot be found there. Restore that log \
-                     dir and restart the broker. The records from before the move are in {}", old.path.display()
+                    "{name} stays offline: it was moved to another log dir, but cannot be found there. Restore that \
+                     log dir and restart the broker. The records from before the move are in {} (if the other log dir \
+                     is gone for good, stop the broker and rename this directory to {name})",
+                    old.path.display()
                 );
             }
             _ => tracing::error!(

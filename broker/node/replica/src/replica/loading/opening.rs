@@ -128,13 +128,17 @@ impl Replicas {
                 if !self.pending_logs.lock().contains_key(&TopicIdPartition::new(topic.id, index)) {
                     tracing::error!(
                         target: "kafka.log.LogManager",
-                        "{name}-{index} is offline until disk space is freed: {error}"
+                        "{name}-{index} is offline until disk space is freed: {error}. The broker retries every second"
                     );
                 }
                 true
             }
             error => {
-                tracing::error!(target: "kafka.log.LogManager", "{name}-{index} stays offline: {error}");
+                tracing::error!(
+                    target: "kafka.log.LogManager",
+                    "{name}-{index} stays offline: {error}. Fix the cause, and restart the broker (see \
+                     docs/recovery.md)"
+                );
                 false
             }
         }
@@ -258,7 +262,8 @@ impl Replicas {
             tracing::error!(
                 target: "kafka.log.LogManager",
                 "A segment of {} is missing after the segment at offset {before}. It cannot be repaired from another \
-                 replica, so its records are lost",
+                 replica, so its records are lost. Keys may have older values again. To restore a backup, see \
+                 docs/recovery.md",
                 log.topic_partition()
             );
             log.give_up_vanished()?;

@@ -204,7 +204,8 @@ impl Replicas {
             let deletion = ended.replica.discard().unwrap_or_else(|error| {
                 tracing::error!(
                     target: "kafka.log.LogManager",
-                    "Cannot delete the -future directory of a cancelled move between log dirs: {error}"
+                    "Cannot delete the -future directory of a cancelled move between log dirs: {error}. A restart \
+                     would resume the move. Check the disk"
                 );
                 ScheduledDeletion::at_once(Vec::new(), Reason::SpareCopy)
             });

@@ -115,7 +115,8 @@ impl Directories {
                 tracing::error!(
                     target: "kafka.log.LogManager",
                     "The old log of {partition} may have the last copy of some records. So it was not deleted after \
-                     the reassignment, but quarantined (renamed to {path}): {reason}"
+                     the reassignment, but quarantined (renamed to {path}): {reason}. Inspect it with \"milena storage \
+                     aside\""
                 );
             } else {
                 tracing::warn!(

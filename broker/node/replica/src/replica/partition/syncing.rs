@@ -271,7 +271,9 @@ impl Partition {
     fn on_sync_failed(&self, log: &mut Log, error: &DiskError) {
         tracing::error!(
             target: "kafka.log.LogManager",
-            "Failed to sync {} to disk, and the sync will not be retried: {error}", self.topic_partition
+            "Failed to sync {} to disk, and the sync will not be retried: {error}. Check the disk, and see \
+             docs/recovery.md",
+            self.topic_partition
         );
         if !self.fail_former_log_dir(error) {
             log.on_sync_failed();
@@ -300,7 +302,8 @@ impl Commit for Partition {
                     let name = &self.topic_partition;
                     tracing::warn!(
                         target: "kafka.log.LogManager",
-                        "Cannot open a file to sync {name} to disk: {error}. The broker will retry"
+                        "Cannot open a file to sync {name} to disk: {error}. The broker will retry. If the process has \
+                         too many open files, raise ulimit -n"
                     );
                     std::thread::sleep(DESCRIPTOR_WAIT);
                 }

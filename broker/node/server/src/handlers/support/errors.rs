@@ -72,7 +72,8 @@ pub(crate) fn code_of(error: &PartitionError) -> ResponseError {
         PartitionError::Storage(error) => {
             tracing::error!(
                 target: "kafka.server.ReplicaManager",
-                "A request failed with a storage error in a partition's log: {error}"
+                "A request failed with a storage error in a partition's log: {error}. After an I/O error, check the \
+                 disk"
             );
             ResponseError::KafkaStorageError
         }

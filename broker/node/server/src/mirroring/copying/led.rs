@@ -123,8 +123,9 @@ impl LedPartition {
         for Transaction { producer_id, producer_epoch, first_offset } in &aborted {
             tracing::warn!(
                 target: LOGGER,
-                "Mirror {} aborted the open transaction of producer {producer_id} (epoch {producer_epoch}) in {}. \
-                 The transaction began at offset {first_offset}",
+                "Mirror {} aborted the open transaction of producer {producer_id} (epoch {producer_epoch}) in {}. The \
+                 transaction began at offset {first_offset}. It may be committed at the source, and in other \
+                 partitions here",
                 link.name,
                 self.partition.topic_partition
             );

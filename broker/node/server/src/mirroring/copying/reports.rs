@@ -75,8 +75,8 @@ async fn fail(link: &Link, mut failures: Vec<Failure>) -> bool {
     for (_, reason) in &reasons {
         tracing::error!(
             target: LOGGER,
-            "Mirror {} has stopped copying a topic. The records copied so far are kept. The cause is in \
-             partition {reason}",
+            "Mirror {} has stopped copying a topic. The records copied so far are kept. The cause is in partition \
+             {reason}. \"milena doctor\" shows the ways to continue",
             link.name
         );
     }

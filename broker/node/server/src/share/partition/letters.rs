@@ -60,7 +60,8 @@ impl SharePartition {
                         tracing::warn!(
                             target: LOGGER,
                             "The dead letter of the share group {group:?} for offset {offset} of {name} does not \
-                             include a complete copy of the record: the record is too large for {topic}"
+                             include a complete copy of the record: the record is too large for {topic}. Read it from \
+                             its original topic, and raise the dead-letter topic's max.message.bytes"
                         );
                     }
                     self.archive(shares, &dead[..settled]);
@@ -145,7 +146,8 @@ impl SharePartition {
             tracing::warn!(
                 target: LOGGER,
                 "The dead letters of the share group {group:?} for {topic}-{partition} cannot be written to the topic \
-                 {dead_letter_topic:?} yet: {reason}"
+                 {dead_letter_topic:?} yet: {reason}. The broker will retry, and delivery stops soon unless it \
+                 succeeds. Run \"milena doctor\""
             );
         }
         let state = &mut *self.state.lock();

@@ -109,8 +109,11 @@ impl Presence {
                     tracing::debug!(target: LOG, "{error}");
                 } else if last_logged != error.to_string() {
                     last_logged = error.to_string();
-                    tracing::error!(target: LOG, "This node continues without ZooKeeper. It still serves clients, but new nodes and tools cannot \
-                         find it through ZooKeeper. Cause: {last_logged}");
+                    tracing::error!(
+                        target: LOG,
+                        "This node continues without ZooKeeper. It still serves clients, but new nodes and tools \
+                         cannot find it through ZooKeeper. Cause: {last_logged} (see docs/zookeeper.md)"
+                    );
                 }
                 sleep(POLL_INTERVAL).await;
             }
@@ -156,7 +159,8 @@ impl Presence {
                 tracing::error!(
                     target: LOG,
                     "Cannot store the local copy of the roster (the list of nodes): {error}. If this node restarts \
-                     without ZooKeeper, it may not find nodes whose address has changed"
+                     without ZooKeeper, it may not find nodes whose address has changed. Check the free space and the \
+                     owner of the metadata log dir"
                 );
             }
             sleep(POLL_INTERVAL).await;
