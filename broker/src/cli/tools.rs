@@ -132,7 +132,8 @@ pub(super) fn help() -> String {
         .chain(&others)
         .map(|(name, purpose)| format!("  {name:<26} {purpose}\n"));
     format!(
-        "Tools (milena help <name> shows the options; all except schemas and verify also run as kafka-<name>.sh):\n{}",
+        "Tools (milena help <name> shows the options; all except recover-partitions, schemas and verify also run as \
+         kafka-<name>.sh):\n{}",
         lines.collect::<String>()
     )
 }

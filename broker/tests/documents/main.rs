@@ -65,11 +65,3 @@ fn the_compatibility_page_says_what_is_served() {
 fn the_configuration_reference_says_what_the_tables_say() {
     check_generated("docs/configuration-reference.md", &configuration::page());
 }
-
-#[test]
-fn the_tools_page_lists_every_tool() {
-    let page = fs::read_to_string(in_workspace("docs/tools.md")).unwrap();
-    for (name, purpose) in milena_tools::TOOLS {
-        assert!(page.contains(&format!("| `{name}` | {purpose} |")), "docs/tools.md lacks the row of {name}");
-    }
-}

@@ -21,7 +21,9 @@ pub type ReadProperties = fn(&[u8]) -> Result<BTreeMap<String, String>, String>;
 
 /// Finds out why a client cannot connect, and what is wrong with a cluster
 #[derive(Debug, clap::Args)]
-#[command(after_help = "The doctor changes nothing.\n\
+#[command(after_help = "The doctor changes nothing, and also works against Apache Kafka.\n\
+        To check a cluster, the user needs Describe and DescribeConfigs on the cluster, Read and DescribeConfigs on \
+        the topics, and Describe on groups and transactional ids.\n\
         Exit codes: 0 no errors, 1 errors found, 2 no connection or invalid options, 3 a check could not run.")]
 pub struct Arguments {
     /// The addresses that the client uses
@@ -30,20 +32,20 @@ pub struct Arguments {
     /// Check only the quorum, through these controller listeners; this also works while the nodes are starting
     #[arg(long, value_name = "host:port,…", conflicts_with_all = ["bootstrap_server", "topic", "group"])]
     pub(crate) bootstrap_controller: Option<String>,
-    /// The client's properties file with security.protocol, ssl.* and sasl.*
+    /// The client's properties file, for Java or for librdkafka, with security.protocol, ssl.* and sasl.*
     #[arg(long, value_name = "file")]
     pub(crate) command_config: Option<PathBuf>,
     /// Also check that the client may use this topic; may be given several times
     #[arg(long)]
     pub(crate) topic: Vec<String>,
-    /// Also check that the client may use this group; may be given several times
+    /// Also check that the client may use this group (by default the file's group.id); may be given several times
     #[arg(long)]
     pub(crate) group: Vec<String>,
     /// Warn if a disk has less than this percentage of free space
     #[arg(long, value_name = "percent", default_value_t = crate::cluster::FREE_DISK_PERCENT)]
     #[arg(value_parser = clap::value_parser!(u8).range(..=100))]
     pub(crate) min_free_disk: u8,
-    /// How long to watch a group that seems to make no progress
+    /// How long to watch a group that seems to make no progress; raise it for groups that commit rarely
     #[arg(long, value_name = "seconds", default_value_t = 12)]
     pub(crate) watch: u16,
     /// Print the report as JSON

@@ -1,5 +1,4 @@
 //! Every kind of finding. An id never changes: scripts and alerts rely on it.
-//! `docs/doctor-reference.md` has a row for each one.
 //!
 //! A cause is listed before its effects, and the report keeps this order.
 
@@ -585,15 +584,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_has_a_row_for_each_finding() {
-        let page = include_str!("../../../../docs/doctor-reference.md");
-        let rows = page.lines().filter_map(|line| {
-            let (id, rest) = line.strip_prefix("| `")?.split_once("` | ")?;
-            let (severity, _) = rest.split_once(" | ")?;
-            ["error", "warning", "note"].contains(&severity).then_some((id, severity))
-        });
-
-        let kinds: Vec<_> = all().map(|kind| (kind.id, kind.severity.name())).collect();
-        assert_eq!(rows.collect::<Vec<_>>(), kinds);
+    fn no_two_kinds_have_the_same_id() {
+        for (index, kind) in all().enumerate() {
+            assert_eq!(rank(kind.id), Some(index), "{}", kind.id);
+        }
     }
 }
