@@ -14,8 +14,8 @@ const TEMPLATE: &str = include_str!("configuration_reference.md");
 
 /// Defaults that DescribeConfigs reports as Kafka does, while the broker applies another value.
 const OTHER_DEFAULTS: [(&str, &str); 2] = [
-    ("queued.max.request.bytes", "[a quarter of the memory](decisions/0008-memory-of-requests.md)"),
-    ("socket.receive.buffer.bytes", "[chosen by the system](decisions/0009-receive-buffers.md)"),
+    ("queued.max.request.bytes", "[a quarter of the memory](internals/decisions/0008-memory-of-requests.md)"),
+    ("socket.receive.buffer.bytes", "[chosen by the system](internals/decisions/0009-receive-buffers.md)"),
 ];
 
 /// Keys that Kafka changes at run time, and of which this broker accepts no other value.
@@ -30,20 +30,23 @@ pub(crate) fn page() -> String {
     let with_file = described(&Sources { file: Some(file.path().to_owned()), ..Sources::default() });
     let without_file = described(&Sources::default());
 
-    let (mut with_effect, mut without_effect) = (String::new(), String::new());
+    let mut with_effect = String::new();
+    let mut by_reason: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for key in broker_keys() {
         let name = key.definition.name;
-        let default = default(key, &with_file, &without_file);
         let text = documentation(name).expect("every key of the table is documented");
-        match text.split_once(" without effect, since ") {
-            Some((_, reason)) => without_effect += &row(name, &default, dynamic(key), reason.trim_end_matches('.')),
-            None => with_effect += &row(name, &default, dynamic(key), &text),
+        if let Some((_, reason)) = text.split_once(" without effect, since ") {
+            by_reason.entry(escaped(reason.trim_end_matches('.'))).or_default().push(format!("`{name}`"));
+        } else {
+            with_effect += &row(name, &default(key, &with_file, &without_file), dynamic(key), &meaning(name, &text));
         }
     }
+    let without_effect: Vec<String> =
+        by_reason.iter().map(|(reason, keys)| format!("| {reason} | {} |", keys.join(", "))).collect();
 
     TEMPLATE
         .replace("{with effect}\n", &with_effect)
-        .replace("{without effect}\n", &without_effect)
+        .replace("{without effect}", &without_effect.join("\n"))
         .replace("{topics}\n", &topic_rows())
         .replace("{groups}\n", &group_rows())
 }
@@ -69,6 +72,16 @@ fn default(key: &BrokerKey, with_file: &Values, without_file: &Values) -> String
     }
 }
 
+/// The meaning of a broker key, in Markdown. A key that is only the default of a topic key is explained at that key.
+fn meaning(name: &str, text: &str) -> String {
+    let is_only_a_default = text.rsplit(". ").next().is_some_and(|last| last.starts_with("A topic can override it"));
+    let of_topic = TOPIC_CONFIGS.iter().find(|key| synonyms(key.name).iter().any(|synonym| synonym.name == name));
+    match of_topic {
+        Some(key) if is_only_a_default => format!("Default of the [topic key](#topic-keys) `{}`.", key.name),
+        _ => escaped(text),
+    }
+}
+
 fn dynamic(key: &BrokerKey) -> &'static str {
     match key.update_mode {
         _ if NEED_A_RESTART.contains(&key.definition.name) => "no",
@@ -81,7 +94,7 @@ fn dynamic(key: &BrokerKey) -> &'static str {
 fn topic_rows() -> String {
     let rows = TOPIC_CONFIGS.iter().chain(SCHEMA_VALIDATION_CONFIGS).map(|key| {
         let inherited: Vec<String> = synonyms(key.name).iter().map(|synonym| format!("`{}`", synonym.name)).collect();
-        row(key.name, &shown(key.default), &inherited.join(", "), key.documentation)
+        row(key.name, &shown(key.default), &inherited.join(", "), &escaped(key.documentation))
     });
     rows.collect()
 }
@@ -94,7 +107,7 @@ fn group_rows() -> String {
         let inherited = config.synonyms.iter().find(|(synonym, ..)| synonym != name);
         let inherited = inherited.map(|(synonym, ..)| format!("`{synonym}`")).unwrap_or_default();
         let text = group_config::documentation(name).expect("every key of groups is documented");
-        row(name, &shown(Some(&config.value)), &inherited, &text)
+        row(name, &shown(Some(&config.value)), &inherited, &escaped(&text))
     });
     rows.collect()
 }
@@ -107,9 +120,11 @@ fn shown(value: Option<&str>) -> String {
     }
 }
 
-/// A row of a table. `text` is plain text, so the characters that Markdown would interpret are escaped.
-fn row(name: &str, default: &str, third: &str, text: &str) -> String {
-    let text =
-        ['<', '*', '_', '|', '$'].iter().fold(text.to_owned(), |text, char| text.replace(*char, &format!("\\{char}")));
-    format!("| `{name}` | {default} | {third} | {text} |\n")
+/// Escapes the characters of plain text that Markdown would interpret.
+fn escaped(text: &str) -> String {
+    ['<', '*', '_', '|', '$'].iter().fold(text.to_owned(), |text, char| text.replace(*char, &format!("\\{char}")))
+}
+
+fn row(name: &str, default: &str, third: &str, meaning: &str) -> String {
+    format!("| `{name}` | {default} | {third} | {meaning} |\n")
 }
