@@ -1,4 +1,5 @@
-//! Every link between the pages leads to a file, and to a heading in it. The site has every page.
+//! Every link between the pages leads to a file, and to a heading in it. So does every page that a message, an alert, the
+//! chart, a script or a comment names. The site has every page.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,16 +9,20 @@ use super::{files, in_workspace};
 const PAGES_AT_THE_ROOT: [&str; 4] = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"];
 
 /// The files that name pages in messages and comments: folders, and the extensions in them.
-const SOURCES: [(&str, &[&str]); 8] = [
-    ("broker", &["rs"]),
-    ("compat-tests", &["rs"]),
+const SOURCES: [(&str, &[&str]); 9] = [
+    (".github", &["yml"]),
+    ("broker", &["rs", "txt", "sh"]),
+    ("compat-tests", &["rs", "sh"]),
     ("config", &["properties"]),
     ("controller", &["rs"]),
-    ("docker", &["yaml", "tpl", "txt"]),
-    ("docs/monitoring", &["yml"]),
+    ("docker", &["yaml", "tpl", "txt", "sh"]),
+    ("docs/monitoring", &["yml", "json"]),
     ("protocol", &["rs"]),
-    ("xtask", &["rs"]),
+    ("xtask", &["rs", "txt"]),
 ];
+
+/// Further files that name pages.
+const SINGLE_SOURCES: [&str; 4] = ["Cargo.toml", "compat-tests/kafka-diff/reasons", "deny.toml", "docker/Dockerfile"];
 
 /// The manual, the pages at the root, and the READMEs of `broker` and its groups of crates.
 fn pages() -> Vec<PathBuf> {
@@ -77,23 +82,62 @@ fn the_summary_lists_every_page() {
     assert!(missing.is_empty(), "docs/SUMMARY.md lacks {missing:#?}");
 }
 
-/// The pages that a text names by their path, as paths below `docs`.
-fn named_pages(text: &str) -> impl Iterator<Item = &str> {
-    let ends_path = |char: char| !char.is_ascii_alphanumeric() && !"-_./".contains(char);
-    let paths = text.split("docs/").skip(1).filter_map(move |rest| rest.split(ends_path).next());
-    paths.map(|path| path.trim_end_matches('.')).filter(|path| Path::new(path).extension().is_some_and(|it| it == "md"))
+/// Joins the lines of a source file, so that a string or a comment reads as one line.
+fn unwrapped(source: &str) -> String {
+    let mut text = String::new();
+    for line in source.lines().map(|line| line.trim_start_matches([' ', '/', '!', '#'])) {
+        if let Some(continued) = line.strip_suffix('\\') {
+            text.push_str(continued);
+        } else {
+            text.push_str(line);
+            text.push(' ');
+        }
+    }
+    text.replace("\\\"", "\"")
+}
+
+/// The pages that a source file names by their path, as links below `docs`.
+///
+/// A link has an anchor if the path has one, or if a heading in quotes and the word "in" stand before the path.
+fn named_pages(source: &str) -> Vec<String> {
+    let text = unwrapped(source);
+    let ends_link = |char: char| !char.is_ascii_alphanumeric() && !"-_./#".contains(char);
+    let mut links = Vec::new();
+    for (at, folder) in text.match_indices("docs/") {
+        let link = text[at + folder.len()..].split(ends_link).next().unwrap_or_default().trim_end_matches('.');
+        let page = link.split('#').next().unwrap_or_default();
+        if Path::new(page).extension().is_some_and(|extension| extension == "md") {
+            let heading = text[..at].strip_suffix("\" in ").and_then(|before| before.rsplit('"').next());
+            links.push(heading.map_or_else(|| link.to_owned(), |heading| format!("{page}#{}", anchor(heading))));
+        }
+    }
+    links
 }
 
 #[test]
-fn every_page_that_the_sources_name_exists() {
-    let mut missing = Vec::new();
+fn every_page_and_heading_that_the_sources_name_exists() {
+    let mut sources = Vec::from(SINGLE_SOURCES.map(in_workspace));
     for (folder, extensions) in SOURCES {
-        for file in extensions.iter().flat_map(|extension| files(&in_workspace(folder), extension)) {
-            let text = fs::read_to_string(&file).unwrap();
-            for page in named_pages(&text).filter(|page| !in_workspace("docs").join(page).exists()) {
-                missing.push(format!("{}: {page}", file.display()));
-            }
-        }
+        sources.extend(extensions.iter().flat_map(|extension| files(&in_workspace(folder), extension)));
+    }
+    // The examples in this file name pages that do not exist.
+    sources.retain(|file| !file.ends_with("documents/links.rs"));
+
+    let index = in_workspace("docs/README.md");
+    let mut missing = Vec::new();
+    for file in sources {
+        let mut links = named_pages(&String::from_utf8_lossy(&fs::read(&file).unwrap()));
+        links.retain(|link| !leads_somewhere(&index, link));
+        missing.extend(links.iter().map(|link| format!("{}: {link}", file.display())));
     }
     assert!(missing.is_empty(), "{missing:#?}");
+}
+
+#[test]
+fn a_source_names_a_heading_by_its_anchor_or_in_quotes() {
+    let source = r#"
+        // See docs/internals/a.md, and the folder docs/guides.
+        warn!("Check the disk (docs/b.md#a-failed-disk). Then see \"Lost \
+               ids\" in docs/c.md.");"#;
+    assert_eq!(named_pages(source), ["internals/a.md", "b.md#a-failed-disk", "c.md#lost-ids"]);
 }
