@@ -59,7 +59,7 @@ impl Options {
         let topics = counted(plan.topics.iter().filter(|topic| topic.status.state != State::Finished).count(), "topic");
         if let Err(error) = Box::pin(execute(&mut plan, repository, client)).await {
             let advice = "No client can use an unfinished topic. To give up or to choose another point, delete the \
-                topics of the plan. When the cause is removed, this command continues:";
+                unfinished topics. When the cause is removed, this command continues:";
             return Err(error.and(advice).line(options.at_point(plan.name).command()));
         }
         say(format_args!("Restored {topics} as of {}.", time(plan.point.time_ms)));

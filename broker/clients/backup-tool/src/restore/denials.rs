@@ -2,7 +2,7 @@
 
 use milena_backup::manifest::{Acl, Manifest};
 use milena_backup::object::Name;
-use milena_client::acls::{PatternType, Permission, ResourceType};
+use milena_backup::settings::acls::TOPIC;
 use milena_client::restore::State;
 use milena_client::{Client, ResponseError};
 
@@ -74,15 +74,7 @@ pub(super) fn lacks_denial(saved: &[Acl], topic: &str, present: &[Acl], new_name
 }
 
 fn denials<'a>(acls: &'a [Acl], topic: &str) -> Vec<Denial<'a>> {
-    let covers = |acl: &Acl| match PatternType::from_id(acl.pattern_type) {
-        PatternType::Prefixed => topic.starts_with(&acl.resource_name),
-        _ => acl.resource_name == topic || acl.resource_name == "*",
-    };
-    let denies = |acl: &&Acl| {
-        Permission::from_id(acl.permission_type) == Permission::Deny
-            && ResourceType::from_id(acl.resource_type) == ResourceType::Topic
-            && covers(acl)
-    };
+    let denies = |acl: &&Acl| acl.is_denial() && acl.applies_to(TOPIC, topic);
     acls.iter().filter(denies).map(|acl| (acl.principal.as_str(), acl.host.as_str(), acl.operation)).collect()
 }
 

@@ -85,7 +85,8 @@ impl Existing<'_> {
     fn beside(&self, present: &Topics) -> Option<Options> {
         let topic = self.topics[0];
         let stem = topic.get(..NAME_BYTES_MAX - 20).unwrap_or(topic);
-        let name = |number| if number == 1 { format!("{stem}.restored") } else { format!("{stem}.restored-{number}") };
+        let name =
+            |number: usize| if number == 1 { format!("{stem}.restored") } else { format!("{stem}.restored-{number}") };
         let name = (1..=present.len() + 1).map(name).find(|name| !present.contains_key(name))?;
         let saved = self.manifest.acls.as_deref().unwrap_or_default();
         if lacks_denial(saved, topic, saved, &name) || (self.options.acls && lacks_denial(saved, topic, &[], &name)) {

@@ -270,7 +270,14 @@ async fn registry_topic(options: &Options, manifest: &Manifest, client: &mut Cli
     if options.no_schemas {
         return Ok(None);
     }
-    let mut topics = client.operation("restoreTopic", async |client| client.schema_topics().await).await?;
+    let mut topics = match client.operation("restoreTopic", async |client| client.schema_topics().await).await {
+        Err(error) if error.class.ends_with(".InvalidRequestException") => {
+            return Err(Error::refused(
+                "A broker runs an older release of Milena. Upgrade all brokers to the release of this tool.",
+            ));
+        }
+        topics => topics?,
+    };
     Ok(topics.take(&manifest.schemas_topic).or_else(|| topics.pop_first()))
 }
 

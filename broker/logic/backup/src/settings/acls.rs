@@ -59,7 +59,7 @@ impl Acl {
         if self.pattern_type != PREFIXED && self.resource_name == "*" { "" } else { &self.resource_name }
     }
 
-    fn applies_to(&self, resource_type: i8, name: &str) -> bool {
+    pub fn applies_to(&self, resource_type: i8, name: &str) -> bool {
         self.resource_type == resource_type
             && if self.is_pattern() { name.starts_with(self.prefix()) } else { name == self.resource_name }
     }
