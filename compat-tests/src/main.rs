@@ -256,7 +256,7 @@ enum Task {
         /// Only the pages with this in their names. The page `kubernetes` runs only with exactly that name.
         #[arg(long)]
         only: Option<String>,
-        /// Also the guides that need Telegraf or a running Kafka.
+        /// Also the slow guides, such as those that need Telegraf or a running Kafka.
         #[arg(long)]
         all: bool,
     },

@@ -21,7 +21,7 @@ use crate::{
 };
 use page::Page;
 
-const GUIDES: [&str; 13] = [
+const GUIDES: [&str; 14] = [
     "back-up-and-restore",
     "joining-kafka",
     "moving-from-a-hosted-kafka",
@@ -29,6 +29,7 @@ const GUIDES: [&str; 13] = [
     "metrics-pipeline",
     "three-brokers-on-one-host",
     "losing-a-leader",
+    "secured-cluster",
     "see-and-steer",
     "sign-in",
     "small-disks",
@@ -36,9 +37,15 @@ const GUIDES: [&str; 13] = [
     "../security",
     "../recovery",
 ];
-/// The gate leaves these out. Three wait for a Kafka, and the others need Telegraf or an identity provider.
-const SLOW: [&str; 5] =
-    ["back-up-and-restore", "joining-kafka", "moving-from-a-hosted-kafka", "metrics-pipeline", "sign-in"];
+/// The gate leaves these out. Most wait for a Kafka, or need Telegraf or an identity provider.
+const SLOW: [&str; 6] = [
+    "back-up-and-restore",
+    "joining-kafka",
+    "moving-from-a-hosted-kafka",
+    "metrics-pipeline",
+    "secured-cluster",
+    "sign-in",
+];
 /// Guides that cause a fault on purpose, each with parts of its ERROR lines. Any other ERROR line fails a guide.
 const ERRORS: &[(&str, &[&str])] = &[
     ("recovery", &["The log of orders-0 is missing"]),
