@@ -1,8 +1,12 @@
 //! Which certificates a truststore accepts: one set of rules for listeners, nodes, tools and identity providers.
 //!
-//! The rules are those of Java's PKIX validator (RFC 5280). `testdata/table` has Java's verdicts, and `docs/tls-reference.md` the
+//! The rules are those of Java's PKIX validator (RFC 5280). `testdata/table` has Java's verdicts, and `docs/tls.md` the
 //! differences. webpki cannot replace this module: it refuses certificates of the usual guides
 //! (version 1, `CA:TRUE` on a host), and it ignores key usage and policies.
+//!
+//! A peer's certificate may be of version 1, or have `CA:TRUE`. If present, its `keyUsage` must include
+//! `digitalSignature`, and its `extendedKeyUsage` and `nsCertType` must allow its role. An issuer needs `CA:TRUE`,
+//! unless it is a certificate of version 1 in the truststore. Its `keyUsage`, if present, must include `keyCertSign`.
 //!
 //! This file finds the path from a certificate to the truststore, and `path` checks it. x509-parser reads the
 //! certificates, `form` checks their encoding, and `algorithms` verifies the signatures.
