@@ -1,7 +1,8 @@
 //! Periodic work on the logs: retention, due deletions, checkpoints, syncs by `flush.ms`, and the expiry of producers.
 //!
 //! One task checks every second what is due, and the work runs on a blocking thread for each log dir. When an append
-//! finds the disk full, retention runs at once, and deleted files are removed without their delay. `cleaner` compacts
+//! finds the disk full, retention runs at once, and deleted files are removed without their delay. The same holds
+//! at every step for a tiered topic that is being restored, because it may be larger than the disk. `cleaner` compacts
 //! logs on its own threads, and `moves` moves partitions to other log dirs.
 
 pub(crate) mod cleaner;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use milena_metadata::image::MetadataImage;
 use milena_storage::Log;
 use milena_storage::disk::Disk;
 use milena_storage::env::TimeBounds;
@@ -20,6 +22,7 @@ use milena_storage::error::StorageError;
 use milena_storage::log_dir::OffsetCheckpoint;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use uuid::Uuid;
 
 use crate::env::{self, FewTasks};
 use crate::node::ReplicaNode;
@@ -84,6 +87,7 @@ pub async fn run(node: Arc<ReplicaNode>, disk: Arc<dyn Disk>, mut stop: watch::R
             flushes: node.replicas.host().flushes_by_time.load(Ordering::Relaxed),
             cuts: node.replicas.host().has_pending_truncations.swap(false, Ordering::AcqRel),
             retention: retention.take(now_ms) || frees_space,
+            restores: node.remote.is_some() && has_tiered_restores(&node.image()),
             recovery_points: recovery_points.take(now_ms),
             log_starts: log_starts.take(now_ms),
             high_watermarks: high_watermarks.take(now_ms),
@@ -128,6 +132,7 @@ impl Steps {
             flushes: due.flushes,
             cuts: due.cuts || owed.cuts,
             retention: due.retention || owed.retention,
+            restores: due.restores,
             recovery_points: due.recovery_points || owed.recovery_points,
             log_starts: due.log_starts || owed.log_starts,
             high_watermarks: due.high_watermarks || owed.high_watermarks,
@@ -156,6 +161,8 @@ struct Due {
     flushes: bool,
     cuts: bool,
     retention: bool,
+    /// Retention for the tiered topics that are being restored.
+    restores: bool,
     recovery_points: bool,
     log_starts: bool,
     high_watermarks: bool,
@@ -181,6 +188,8 @@ impl Due {
             }
             if self.retention {
                 read_ages(partition, node.clock.bounds());
+                retain(node, partition);
+            } else if self.restores && is_tiered_restore(&node.image(), partition.topic_id) {
                 retain(node, partition);
             }
             if self.producers {
@@ -216,6 +225,14 @@ impl Due {
             );
         }
     }
+}
+
+fn has_tiered_restores(image: &MetadataImage) -> bool {
+    image.mirrors.unstopped_topics().any(|(topic_id, _)| is_tiered_restore(image, topic_id))
+}
+
+fn is_tiered_restore(image: &MetadataImage, topic_id: Uuid) -> bool {
+    image.mirrors.is_restoring(topic_id) && image.topics.by_id(topic_id).is_some_and(|it| image.is_tiered(&it.name))
 }
 
 /// Reads the segment timestamps that retention needs, without the append lock.
@@ -260,12 +277,16 @@ pub(crate) fn retain(node: &ReplicaNode, partition: &Partition) {
         partition.remove_expired(expiry).map(Some)
     });
     match removed {
-        Ok(Some(deletion)) => {
+        Ok(Some(mut deletion)) => {
             tracing::info!(
                 target: "kafka.log.UnifiedLog",
                 "[UnifiedLog partition={}] Deleting segments below offset {} due to log retention",
                 partition.topic_partition, partition.reader().log_start_offset()
             );
+            // The delay protects the reads of consumers, and such a topic serves none.
+            if is_tiered_restore(&node.image(), partition.topic_id) {
+                deletion.delay_ms = 0;
+            }
             node.replicas.schedule_deletion(log_dir, deletion);
         }
         // The topic was deleted meanwhile, or an earlier line has reported why the log is offline.
