@@ -24,6 +24,7 @@ pub(super) struct Point {
     pub(super) atomic: bool,
     pub(super) topics: usize,
     pub(super) partitions: usize,
+    pub(super) lost_offsets: i64,
 }
 
 pub(super) struct Backup<'a> {

@@ -4,6 +4,7 @@
 //! its objects as opaque bytes.
 
 mod access;
+mod accidents;
 mod bank;
 mod command;
 mod damage;
@@ -13,6 +14,7 @@ mod neighbours;
 mod proxy;
 mod records;
 mod restores;
+mod shop;
 
 use std::sync::LazyLock;
 
@@ -41,6 +43,9 @@ type Case = (Side, Layout, Layout, Kind, fn(&mut Pair, &Backup<'_>) -> Outcome);
 const CASES: &[(&str, Case)] = &[
     ("bank-milena", (Milena, THREE, ONE, S3, bank::transfers)),
     ("bank-kafka", (Kafka, ONE, ONE, S3, bank::transfers)),
+    ("accident-deleted-topic", (Milena, ONE, ONE, S3, accidents::deleted_topic)),
+    ("accident-wrong-retention", (Milena, ONE, ONE, S3, accidents::wrong_retention)),
+    ("accident-lost-cluster", (Milena, ONE, ONE, S3, accidents::lost_cluster)),
     ("streams-milena", (Milena, ONE, ONE, S3, bank::streams)),
     ("streams-kafka", (Kafka, ONE, ONE, S3, bank::streams)),
     ("damage-milena", (Milena, ONE, ONE, S3, damage::each_object)),

@@ -52,9 +52,14 @@ impl Running {
     }
 
     /// Waits for the exit code 0 or 1, and returns whether it is 0.
-    pub(crate) fn has_succeeded(mut self) -> Outcome<bool> {
+    pub(crate) fn has_succeeded(self) -> Outcome<bool> {
+        self.ends().map(|(has_succeeded, _)| has_succeeded)
+    }
+
+    /// The same, and also returns the standard output followed by the standard error.
+    pub(crate) fn ends(mut self) -> Outcome<(bool, String)> {
         let status = self.0.try_until_ended(PATIENCE)?;
-        self.ends_with(i32::from(!status.success())).map(|_| status.success())
+        self.ends_with(i32::from(!status.success())).map(|(stdout, stderr)| (status.success(), stdout + &stderr))
     }
 
     /// Waits for any exit code, and returns the standard output.

@@ -36,7 +36,7 @@ impl Registry {
         Ok(all)
     }
 
-    pub(super) fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 

@@ -156,7 +156,7 @@ pub(crate) const PARTS: &[Part] = &[
     Part {
         name: "backup",
         when: When::Long,
-        tools: &[Librdkafka, Kcat, Curl, Kafka, Kafka3, OldKafkas, Seaweedfs, Emulators],
+        tools: &[Librdkafka, Kcat, Curl, Kafka, Kafka3, OldKafkas, Seaweedfs, Emulators, SchemaClients],
         input: TestBuild,
         minutes: 15,
         steps: &[Run(&["compat backup"]), Run(&["compat guides --only back-up-and-restore"])],
