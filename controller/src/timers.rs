@@ -2,6 +2,13 @@
 //!
 //! The defaults hold with round trips of 400 ms and syncs of 500 ms. A failover after a kill does not wait for any of
 //! them (`succession`).
+//!
+//! The leader sends a heartbeat every 500 ms by default. The interval is 100 ms while a quorum member does not respond.
+//!
+//! * A voter that has no leader does not wait for Raft's long timeout: it stands for election early, and retries with
+//!   doubling pauses. Each attempt begins with a pre-vote, so it cannot depose a leader that a majority still hears.
+//! * For three seconds after a restart (by default), a voter votes only for the leader that it knew before. If that
+//!   leader is down, the election can be delayed by up to that time.
 
 use std::time::Duration;
 

@@ -1,6 +1,16 @@
 //! Profile-guided optimisation: a first broker counts its branches under the benchmark, and the counts guide the build of a second one.
 //!
-//! `docs/decisions/0014-build-profiles.md` has the gain and the cost.
+//! Both builds and the eleven workloads take about 75 CPU minutes on a 2 GHz Xeon, and the binary differs each time.
+//! The counts are valid for only one commit and compiler, so they are not in git. The arm64 build, the `Dockerfile`,
+//! and `cargo xtask package` without `--architecture` use none.
+//!
+//! The table shows the median and the range of five runs per build (AMD EPYC, commit `b6fbc41b`). Its workloads are
+//! among the eleven, so others may gain less.
+//!
+//! | | `dist` | with `-Cprofile-use` |
+//! |---|--:|--:|
+//! | Produce of one 100-byte message, µs/request | 19.1 (16.0..24.9) | 15.7 (14.0..20.0) |
+//! | replication, % of a core | 59.7 (48.5..73.7) | 46.0 (39.0..59.7) |
 
 use std::{fs, path::PathBuf, process::Command, time::UNIX_EPOCH};
 

@@ -19,6 +19,11 @@
 //!
 //! To limit producer latency, the cleaner reads and writes 64 KiB at a time, at low CPU priority (nice 10). It avoids
 //! frequent syncs, which double the p99 produce latency on a single core.
+//!
+//! Kafka's cleaner can lose a committed tombstone when it starts in the middle of a segment, after a producer's abort
+//! marker. The cleaner learns of the aborted transaction from the index, but never reads the marker that ends it. So it
+//! treats the producer's later records as part of the aborted transaction. Milena ignores transactions that ended
+//! before the cleaner's starting point.
 
 mod ahead;
 mod dirtiness;

@@ -2,6 +2,11 @@
 //!
 //! A producer may keep its epoch from one transaction to the next, so only the coordinator's number tells their markers apart.
 //! A numbered marker is valid in one leader epoch only. The numbers therefore need not survive a restart or an election.
+//!
+//! Tagged fields carry the topic id, the leader epoch, and a number that grows with each transaction of a coordinator
+//! epoch. The leader rejects a marker whose topic id or leader epoch differs from its own. It skips a marker whose
+//! number is not higher than that of the producer's last marker, and responds once that last marker is committed. It
+//! remembers the number until the producer id expires, and for at least a day.
 
 use std::collections::BTreeMap;
 

@@ -7,9 +7,8 @@
 //! repair    builds new segments from valid batches, its own and theirs      survey, transactions
 //! ```
 //!
-//! Everything here blocks, and takes no append lock. Only [`Log::repair`](crate::Log::repair) changes a log. Absent:
-//! the network, clocks and the choice of a replica, which are in the broker. `docs/decisions/0016-scrubbing.md` has the
-//! reasons.
+//! Everything here blocks, and takes no append lock. Only `Log::repair` changes a log. Absent: the network, clocks and
+//! the choice of a replica, which are in the broker. `docs/internals/decisions/0016-scrubbing.md` has the reasons.
 
 mod closed_log;
 mod device;

@@ -4,6 +4,14 @@
 //! denied. `allow.everyone.if.no.acl.found` opens only resources that no ACL of any principal covers. An ACL for
 //! `Group:NAME` applies to each peer that has this group, and a DENY also to each peer whose groups are unknown.
 //! Source: `StandardAuthorizerData`, `Authorizer.authorizeByResourceType`.
+//!
+//! A check of groups costs one lookup in a sorted set for each `Group:` ACL on the resource. Forwarded requests need no
+//! groups: the node that receives a request authorizes it.
+//!
+//! A broker reports in its registration that it has the groups claim, or that it accepts OAuth without it. So other
+//! nodes and a rollback know whether groups apply, even if their file lacks the key. A mirror asks its source with the
+//! tagged field 127 of `DescribeAcls`. Apache Kafka does not return that field, so its `Group:` ACLs count as having no
+//! effect.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,7 +1,7 @@
 //! The known defects of a partition's replicas in the metadata, and how a broker reports them.
 //!
 //! A report travels in a tagged field of an AssignReplicasToDirs request without directories. A broker repeats it until the metadata
-//! agrees. `docs/decisions/0016-scrubbing.md` has the rules.
+//! agrees. `docs/internals/decisions/0016-scrubbing.md` has the rules.
 
 use std::ops::Range;
 

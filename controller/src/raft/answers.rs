@@ -1,5 +1,8 @@
 //! Handles the requests of other nodes: Raft's messages, operations for the active controller, and requests for
 //! admission.
+//!
+//! A pre-vote of the quorum's leader shows that the leader has restarted, and ends its lease, only if the sender's log
+//! has an entry of its own term. A late pre-vote from before its victory has none.
 
 use std::{
     io,

@@ -2,6 +2,12 @@
 //!
 //! A quorum of one runs the same code as a larger one. Its voter starts an election at once, because there is no other
 //! candidate.
+//!
+//! openraft writes a node's vote twice: when the node votes, and again when the election is won. Only the first write
+//! is synced immediately, which speeds up restarts. A crash may lose the second write, along with any later unsynced
+//! writes. That is safe, because the first write already keeps the node from voting twice in one term.
+//!
+//! The whole Raft log is also kept in memory. A snapshot every 4,096 entries lets a node drop old entries.
 
 pub(crate) mod answers;
 #[cfg(test)]

@@ -2,6 +2,18 @@
 //! wait for memory.
 //!
 //! Requests and responses of up to 16 KiB are not counted, so they take no lock.
+//!
+//! * A fully received Produce request is never disconnected as slow, because it waits for the disk, not for its client.
+//! * While the memory for responses is full, the broker delays requests whose responses may be large. It never delays
+//!   Produce, offset commits, transaction markers, heartbeats, `ApiVersions`, `ShareFetch`, a follower's Fetch, or a
+//!   consumer's Fetch whose response has at most 2,000 partitions.
+//! * A connection sends its responses in order. If one is not ready yet and 64 KiB of later responses wait behind it,
+//!   the broker pauses reading from that connection.
+//! * Records stay in their files until the socket takes them. A response holds at most 64 KiB of them in memory, and
+//!   one for a follower 1 MiB. With TLS, the encrypted bytes that wait for the socket count too: at most 128 KiB.
+//! * When half of the memory for responses is in use, a response copies no records, a Fetch gets records from at most
+//!   100 partitions, and TLS encrypts 16 KiB at a time.
+//! * Buffers kept for reuse take at most an eighth of `queued.max.request.bytes`.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;

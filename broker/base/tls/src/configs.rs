@@ -48,7 +48,10 @@ impl Configs {
     }
 
     fn with_identity(settings: &Settings, identity: Arc<Identity>) -> Result<Self, Error> {
-        #[expect(deprecated, reason = "ring has no post-quantum key exchange; see docs/decisions/0004-libraries.md")]
+        #[expect(
+            deprecated,
+            reason = "ring has no post-quantum key exchange; see docs/internals/decisions/0004-libraries.md"
+        )]
         let ring = rustls::crypto::ring::default_provider();
         let provider = CryptoProvider { cipher_suites: settings.cipher_suites.clone(), ..ring };
         let with_groups = |kx_groups| Arc::new(CryptoProvider { kx_groups, ..provider.clone() });

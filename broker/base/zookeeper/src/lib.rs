@@ -6,6 +6,13 @@
 //! an Apache Kafka, and `kafka_cluster` its metadata.
 //!
 //! Absent: Milena's own topics or other metadata in ZooKeeper, watches, ZooKeeper's TLS and SASL.
+//!
+//! For a cluster on one host, `zookeeper-server-start.sh` keeps a local roster, where file locks show which nodes are
+//! running. A real ZooKeeper server would be another process to supervise, and every user of the host could connect to
+//! it. Only that script creates the local roster. If brokers created it, unrelated brokers that use the same sample
+//! configuration would try to form one cluster.
+//!
+//! This crate has its own client, because it needs only six request types.
 
 mod ensemble;
 mod error;

@@ -3,6 +3,9 @@
 //! A log that was never compacted *copies a range*: it keeps its intact batches, and copies the others from any replica
 //! with the same history, or from the tier. A compacted log is *rebuilt* from the whole log of one replica. Its batches
 //! depend on what its cleaner has seen, so the batches of two replicas must not be mixed.
+//!
+//! Two replicas that are corrupt in different places repair each other. They take turns, so that neither copies from a
+//! log that is being repaired. Remote storage is the last source, with the same check of the leader epochs.
 
 mod invariants;
 

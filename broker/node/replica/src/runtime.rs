@@ -3,6 +3,11 @@
 //! The thread that waits for sockets and timers also runs the task that they wake. If that task blocks or computes, the
 //! idle threads keep sleeping, and no thread polls. So the watchdog wakes an idle thread at short intervals, as long as
 //! any thread is awake.
+//!
+//! The runtime has one thread more than there are processors, and a write or validation never takes the last free one.
+//!
+//! The first slow write blocks its thread, the task that the thread has just woken, and up to two connections that this
+//! task would wake (`wake_chain`). These wait until the write ends, or until their next network event or timeout.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

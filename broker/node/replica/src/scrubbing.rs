@@ -1,4 +1,4 @@
-//! Replicas compare their logs, and repair each other. `docs/decisions/0016-scrubbing.md` has the rules.
+//! Replicas compare their logs, and repair each other. `docs/internals/decisions/0016-scrubbing.md` has the rules.
 //!
 //! ```text
 //! schedule   when a leader verifies each partition, and the file that stores its progress

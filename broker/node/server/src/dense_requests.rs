@@ -1,5 +1,8 @@
 //! Limits the memory of dense requests. Their entries are so short that the decoded request is many times larger than
 //! its frame.
+//!
+//! A decoded request takes at most 32 MiB, and usually less than eight times its encoded size. Dense Fetch, `JoinGroup`
+//! and `SyncGroup` requests are rejected, because these APIs can wait for hours and would block the budget.
 
 use std::time::Duration;
 

@@ -3,8 +3,12 @@
 //!
 //! A write needs no such check, because the followers of a former leader do not acknowledge it. While the broker has
 //! its lease, a read needs no check either. Without the lease, the broker queries the in-sync replicas, because a new
-//! leader would be one of them. `docs/decisions/0015-former-leaders.md` describes the remaining risks.
+//! leader would be one of them. `docs/internals/decisions/0015-former-leaders.md` describes the remaining risks.
 //! `unconfirmed.leader.reads.enable` turns the check off.
+//!
+//! An offset commit also needs an acknowledgement from each in-sync replica, so `OffsetFetch` works whenever
+//! `OffsetCommit` works. The broker cannot skip a replica that is down, because that replica may have become the leader
+//! before it stopped. The wait for the replicas also delays the request's other partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

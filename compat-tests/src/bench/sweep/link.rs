@@ -127,7 +127,10 @@ fn refusal<T>(code: i16) -> String {
 pub(super) fn tls_connector() -> Outcome<TlsConnector> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(pem_file("ca"))?)?;
-    #[expect(deprecated, reason = "ring has no post-quantum key exchange; see docs/decisions/0004-libraries.md")]
+    #[expect(
+        deprecated,
+        reason = "ring has no post-quantum key exchange; see docs/internals/decisions/0004-libraries.md"
+    )]
     let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config).into())

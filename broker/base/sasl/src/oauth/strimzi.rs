@@ -1,4 +1,5 @@
-//! The callback handlers of Strimzi's OAuth library, release 0.18.1. `docs/decisions/0022-strimzi-oauth.md` has the rules.
+//! The callback handlers of Strimzi's OAuth library, release 0.18.1. `docs/internals/decisions/0022-strimzi-oauth.md`
+//! has the rules.
 //!
 //! `options` reads their options, `validator` checks tokens, and `login` gets them.
 

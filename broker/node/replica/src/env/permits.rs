@@ -3,6 +3,11 @@
 //! The runtime has 512 blocking threads for all purposes. When they are taken, a thread that hands over its tasks finds
 //! no successor, and soon no thread serves the sockets. So each kind of blocking work has a limit of its own, and its
 //! tasks wait for a permit without a thread.
+//!
+//! If a partition's last write took more than a millisecond, or its next one must wait for a sync, the write runs
+//! inside `tokio::task::block_in_place`, which moves the other tasks to a new thread. So do a batch validation after a
+//! slow one, and a Metadata response with more than 2,000 partitions. Markers, the records of coordinators, and
+//! uncompressed batches of up to 64 KiB never wait for a permit.
 
 use std::sync::Arc;
 

@@ -2,6 +2,16 @@
 //!
 //! A difference counts only after several rounds have found it. Each round uses a new secret and the current log
 //! bounds, and covers only the offsets where the previous round found a difference, so the ranges become exact.
+//!
+//! Each replica reads the range from disk, and returns up to 256 hashes. It bypasses the page cache, so that it sees
+//! the disk's real content and evicts no cached data.
+//!
+//! * If the log was never compacted, the hash covers the offsets, leader epoch and checksum of each batch. The compared
+//!   range goes from the highest local log start offset of all replicas to their lowest high watermark.
+//! * If the log was ever compacted, the hash covers the last committed record of each key, except tombstones.
+//!
+//! If a replica does not respond, is out of sync or was truncated during the comparison, it counts as unverified, and
+//! is compared again later.
 
 use std::fmt::Write as _;
 use std::ops::Range;

@@ -1,5 +1,7 @@
 //! Checks the logs that reassignments have removed from this broker. A log is deleted once a comparison shows that an
 //! in-sync replica has its committed records, and is kept as `-stray` if they differ. Until then it waits.
+//!
+//! A reassignment completes without this check, because the old broker may be dead.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,7 +1,10 @@
 //! Counts the memory that the coordinators of a broker use for groups, offsets and transactions.
 //!
 //! All shards count against one limit. This module refuses nothing: a shard gets [`Memory::free_bytes`] with each
-//! request, and decides itself. `docs/decisions/0010-memory-of-coordinators.md` has the reasons.
+//! request, and decides itself. `docs/internals/decisions/0010-memory-of-coordinators.md` has the reasons.
+//!
+//! A group with one member takes 2 kB, and an offset or a transactional id 300 bytes (`cargo run --release -p
+//! milena-coordinator --example measure_memory`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

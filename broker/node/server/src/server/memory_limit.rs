@@ -1,7 +1,7 @@
 //! The memory limit for requests and responses. The default is a quarter of the memory that this process may use.
 //!
-//! `docs/decisions/0008-memory-of-requests.md` explains why `queued.max.request.bytes` is on by default, unlike in
-//! Kafka.
+//! `docs/internals/decisions/0008-memory-of-requests.md` explains why `queued.max.request.bytes` is on by default,
+//! unlike in Kafka.
 
 use milena_config::ServerConfig;
 use milena_net::MemoryLimits;

@@ -2,6 +2,9 @@
 //!
 //! The leader needs that lock to accept a follower's position. If the request waited for it, one slow write would delay all
 //! partitions of the session. So a task waits instead, and applies the newest fetch of its partition.
+//!
+//! A request of a Kafka follower still waits for each append lock. Kafka would take a late response for the response to
+//! its newest fetch.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -4,6 +4,11 @@
 //! The first slow write cannot be foreseen, but after one the whole log dir counts as slow for a while. With one log
 //! dir, the fetcher itself applies the responses that it expects to be quick. With several, tasks apply those too, and
 //! the fetcher waits only while they make progress. A partition is not fetched while a task has its response.
+//!
+//! A partition is slow if its append lock is busy, if it must sync or truncate, or if its log dir is slow. With one log
+//! dir, the first slow write blocks the fetcher, at most until the log dir counts as hanging. A fetcher's tasks hold at
+//! most twice `replica.fetch.response.max.bytes` of records, plus one response. Beyond that, the fetcher waits for
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,6 +1,10 @@
-//! Checks the schema ids of a batch. `docs/decisions/0023-schema-validation.md` has the rules.
+//! Checks the schema ids of a batch. `docs/internals/decisions/0023-schema-validation.md` has the rules.
 //!
 //! The first pass over the records only collects their distinct ids. A second pass lists the records of a rejected batch.
+//!
+//! The leader reads the ids while it has the batch decompressed for its other checks. It caches the ids that have
+//! passed, until the registry's topic changes. A broker without `schema.registry.listener` loads its own copy of the
+//! schemas when it first has to check an id.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
