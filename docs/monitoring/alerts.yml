@@ -71,14 +71,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions on {{ $labels.instance }} have unrepaired corruption, or replicas that differ."
-          action: "Run milena doctor to see the partitions, the offsets and the repair steps (docs/scrubbing.md)."
+          action: "Run milena doctor to see the partitions, the offsets and the repair steps (docs/recovery.md#corrupt-replicas)."
       - alert: MilenaDiskNeedsRepairs
         expr: milena_log_dir_recent_repairs >= 3
         for: 0m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.path }} on {{ $labels.instance }} has needed {{ $value }} repairs in 30 days."
-          action: "Check the disk, the disk controller and the machine's memory, and replace the faulty part (docs/scrubbing.md)."
+          action: "Check the disk, the disk controller and the machine's memory, and replace the faulty part (docs/recovery.md#replace-a-node-or-its-disk)."
       - alert: MilenaCertificateExpires
         expr: milena_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h

@@ -1,4 +1,4 @@
-//! `compat guides`: runs the commands of the pages in `docs/guides`, of `docs/security.md` and of `docs/recovery.md`, exactly as they stand there.
+//! `compat guides`: runs the commands of the pages in `docs/guides` and of `docs/security.md`, exactly as they stand there.
 //!
 //! Each page gets an empty folder, and a network and processes of its own. So it may use port 9092, and nothing that it starts outlives
 //! it. The guides that need a container engine are not run here, and neither is the one for Kubernetes.
@@ -29,13 +29,13 @@ const GUIDES: [&str; 14] = [
     "metrics-pipeline",
     "three-brokers-on-one-host",
     "losing-a-leader",
+    "recovery-exercises",
     "secured-cluster",
     "see-and-steer",
     "sign-in",
     "small-disks",
     "standby-in-another-region",
     "../security",
-    "../recovery",
 ];
 /// The gate leaves these out. Most wait for a Kafka, or need Telegraf or an identity provider.
 const SLOW: [&str; 6] = [
@@ -48,7 +48,7 @@ const SLOW: [&str; 6] = [
 ];
 /// Guides that cause a fault on purpose, each with parts of its ERROR lines. Any other ERROR line fails a guide.
 const ERRORS: &[(&str, &[&str])] = &[
-    ("recovery", &["The log of orders-0 is missing"]),
+    ("recovery-exercises", &["The log of orders-0 is missing"]),
     ("see-and-steer", &["no longer has a registration for broker 4"]),
 ];
 const TIMEOUT_SECONDS: &str = "300";

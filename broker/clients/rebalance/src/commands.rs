@@ -32,7 +32,7 @@ pub type ReadProperties = fn(&[u8]) -> Result<BTreeMap<String, String>, String>;
 /// The options of `milena rebalance`.
 #[derive(Debug, Args)]
 pub struct Rebalance {
-    /// Cancel the running moves, and remove their throttle
+    /// Cancel all running moves, including those of other tools, and remove their throttle
     #[arg(long, conflicts_with = "throttle")]
     cancel: bool,
     #[command(flatten)]

@@ -34,10 +34,11 @@ pub(in crate::cli) struct Arguments {
     /// Write the committed records of these entries to --to-file or --to-topic. The entries are kept.
     #[arg(long, value_name = "PATH", num_args = 1.., requires = "destination")]
     export: Vec<PathBuf>,
-    /// Export to this new file, with one line of JSON for each record.
+    /// Export to this new file, with one line of JSON for each record. Data that is not UTF-8 is written as Base64.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["bootstrap_server", "command_config"])]
     to_file: Option<PathBuf>,
-    /// Export to this topic, which must not be compacted.
+    /// Export to this existing topic, which must not be compacted. A record keeps its partition number if the topic
+    /// has that partition, and is otherwise partitioned by key. A second export duplicates the records.
     #[arg(long, value_name = "TOPIC", requires = "bootstrap_server")]
     to_topic: Option<String>,
     /// A broker of the cluster that has --to-topic.
@@ -46,7 +47,8 @@ pub(in crate::cli) struct Arguments {
     /// Properties file with producer configs.
     #[arg(long, value_name = "FILE", requires = "to_topic")]
     command_config: Option<String>,
-    /// The first offset to export. The default is the offset shown in the list, or else the first offset.
+    /// The first offset to export. Transactions that were open there are included. The default is the offset shown in
+    /// the list, or else the first offset.
     #[arg(long, value_name = "OFFSET", requires = "export")]
     from_offset: Option<i64>,
     /// Also export the records of transactions that have no marker.

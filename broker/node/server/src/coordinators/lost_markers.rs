@@ -2,7 +2,17 @@
 //!
 //! One task watches the transactions that were open when a leader epoch of this broker began, until they end. It asks
 //! the coordinators about them, writes the marker of a transaction whose result is proven, and tells the partition what
-//! else it has learned. `docs/lost-markers.md` has the rules.
+//! else it has learned. The limits are in `docs/guarantees.md#lost-transaction-markers`.
+//!
+//! | the coordinator | the leader |
+//! |---|---|
+//! | proves that this transaction has completed | writes the marker again |
+//! | proves that this transaction is in progress | lets it go on |
+//! | has a transaction in progress that may be a later one, does not know the producer, or does not respond | holds the transaction if records were given up since it began, and otherwise lets it go on |
+//! | shows that the transaction is over, but cannot prove its result | holds the transaction |
+//!
+//! A proof needs a transaction that was the only one of its producer epoch. Every unclean election counts as a loss,
+//! even if the logs were equal.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

@@ -140,8 +140,8 @@ fn steps(TopicPartition { topic, partition }: &TopicPartition, way: Way) -> Opti
             "Stop broker {leader}, run this command again, and start broker {leader} once broker {successor} leads."
         ),
         Way::Compare => format!(
-            "Print the records with milena dump-log (see docs/scrubbing.md), and then run: milena verify \
-             --bootstrap-server HOST:PORT --topic {topic} --partition {partition} --prefer BROKER"
+            "Print the records with milena dump-log (see docs/recovery.md#replicas-that-differ), and then run: \
+             milena verify --bootstrap-server HOST:PORT --topic {topic} --partition {partition} --prefer BROKER"
         ),
     };
     Some(step)

@@ -253,7 +253,7 @@ impl Case {
         self.transaction.is_some_and(|transaction| transaction.commits)
     }
 
-    /// Whether the coordinator can prove how the transaction has ended (`docs/lost-markers.md`).
+    /// Whether the coordinator can prove how the transaction has ended (`docs/guarantees.md`).
     pub(super) fn is_outcome_provable(&self) -> bool {
         let is_provable = |it: Transaction| it.version == Version::BumpsEpoch && it.next != Next::Elsewhere;
         self.setting.keeps_outcomes() && self.transaction.is_some_and(is_provable)
@@ -363,7 +363,7 @@ pub(super) fn of_seed(seed: u64, only: Option<usize>) -> Vec<Case> {
                 let next = [Next::Never, Next::Elsewhere, Next::Here][random.random_range(0..3)];
                 let is_sampled = random.random_ratio(1, 3);
 
-                // The first limit in `docs/lost-markers.md`: the next transaction of an older client would decide both.
+                // A limit in `docs/guarantees.md`: the next transaction of an older client would decide both.
                 let mut case = Case { number, setting, topic, index, transaction: None, shape };
                 let is_limit = version == Version::KeepsEpoch && next == Next::Here && case.loses_marker_silently();
                 let next = if is_limit { Next::Never } else { next };
