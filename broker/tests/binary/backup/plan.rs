@@ -179,6 +179,7 @@ fn a_restore_leads_to_all_state_of_a_streams_application() {
     let restored = site.backup("restore --topics t");
     let last = restored.lines().last().unwrap();
     assert!(last.contains("delete their local state on every instance: my-app."), "{restored}");
+    assert!(restored.contains("An output topic that is not restored keeps the results"), "{restored}");
     let [delete, restore] = advised(&restored)[..] else { panic!("{restored}") };
     follow(delete);
     assert!(follow(restore).contains("local state"));

@@ -47,6 +47,13 @@ pub(super) fn streams(options: &Options, manifest: &Manifest, restored: &BTreeSe
         owners.push(format!("the applications that write {}", some(&other_changelogs)));
     }
     if !owners.is_empty() {
+        if !options.topics.is_empty() || !options.exclude_topics.is_empty() {
+            lines.push(
+                "An output topic that is not restored keeps the results from after the point, and gets results again \
+                 for the input that is read again."
+                    .to_owned(),
+            );
+        }
         lines.push(format!(
             "Before you start these Kafka Streams applications, delete their local state on every instance: {}. It is \
              the directory with the application.id in state.dir. It is newer than the point, and would make the results \

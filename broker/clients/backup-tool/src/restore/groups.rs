@@ -96,7 +96,8 @@ impl Groups {
         let option = if options.groups.is_empty() { "add --exclude-groups" } else { "change --groups" };
         Error::refused(format_args!(
             "These groups have members, so their offsets cannot be restored: {}. Stop their consumers, and repeat the \
-             command. If they may begin at auto.offset.reset instead, {option}.",
+             command. A stopped consumer may stay a member until its session expires, by default after 45 seconds. If \
+             they may begin at auto.offset.reset instead, {option}.",
             some(active)
         ))
     }
