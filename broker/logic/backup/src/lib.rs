@@ -1,5 +1,5 @@
-//! The decisions of `milena backup`, without IO. `docs/decisions/0020-backups.md` has the invariants, and
-//! `docs/internals/formats.md` the format.
+//! The decisions of `milena backup`, without IO. `docs/internals/decisions/0020-backups.md` has the invariants,
+//! and `docs/internals/formats.md` the format.
 //!
 //! A [`catalog::Point`] names a [`manifest::Manifest`], which names indexes, which name chunks of batches.
 //!

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! This module has the wire format, the rate limit, and the client's checks of the responses. The reasons are in
-//! `docs/decisions/0020-backups.md`.
+//! `docs/internals/decisions/0020-backups.md`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
