@@ -266,7 +266,8 @@ enum Task {
     Sweep(bench::sweep::Options),
     /// Generates the charts and the results of docs/performance.md.
     Charts {
-        /// JSON files of `bench`, which replace the run in docs/performance. Without any, it uses that run.
+        /// JSON files of `bench`, which replace docs/performance/run.json. If several have a workload, the last one wins. To
+        /// keep the other workloads, name run.json first. Without any file, the command uses run.json.
         files: Vec<PathBuf>,
     },
     /// The client of `cargo xtask bench` for transactions.

@@ -2,6 +2,12 @@
 //!
 //! The emulator is started by name, so the machine's kernel stays as it is. An emulated program therefore cannot start itself
 //! again. That leaves out `--daemon`, `milena cluster` and `run-class`, and with them the guides and `compat run --own-tools`.
+//!
+//! The tests run with pages of 4, 16 and 64 KiB. The emulator cannot test:
+//!
+//! * weak memory ordering, or a CPU without checksum instructions;
+//! * a kernel with larger pages, because qemu changes the page size only for the emulated program;
+//! * reads that query the page cache (`read_resident`), because qemu lacks `preadv2`.
 
 use std::{
     fs,

@@ -1,6 +1,9 @@
 //! `cargo xtask kafka-tests`: runs Apache Kafka's own integration tests, from its published jars, against Milena.
 //!
 //! `compat-tests/kafka-tests` has the list of classes, the expected verdicts and the Java code that starts Milena.
+//!
+//! The client and Streams tests are from 4.3.1, the newest published. Each class runs in a network namespace. Logs are
+//! in `target/kafka-tests/cases`.
 
 mod expected;
 

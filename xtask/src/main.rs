@@ -52,7 +52,8 @@ enum Task {
     },
     /// Generates the charts and the results of docs/performance.md.
     Charts {
-        /// JSON files of `bench`, which replace the run in docs/performance. Without any, it uses that run.
+        /// JSON files of `bench`, which replace docs/performance/run.json. If several have a workload, the last one wins. To
+        /// keep the other workloads, name run.json first. Without any file, the command uses run.json.
         files: Vec<PathBuf>,
     },
     /// Format, lints, the documentation of the code, and house rules.

@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_a_row_for_each_part() {
-        let page = include_str!("../../docs/testing.md");
+        let page = include_str!("../../docs/internals/testing.md");
         let names = PARTS.iter().map(|part| part.name);
         assert_eq!(names.filter(|name| !page.contains(&format!("\n| `{name}` |"))).collect::<Vec<_>>(), [""; 0]);
     }

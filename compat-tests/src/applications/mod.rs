@@ -1,6 +1,8 @@
 //! `compat applications`: real applications copy numbered records into a topic of three nodes, while one node is killed.
 //!
 //! `cargo xtask tools applications` installs them. Our programs for them are in `compat-tests/applications`.
+//!
+//! That command also installs Debian's `postgresql`, which starts a service that the test does not use.
 
 mod copiers;
 mod counts;

@@ -2,6 +2,13 @@
 //!
 //! Each program gets one cluster for all of them. The clusters run one after the other: paused nodes would take each other for
 //! dead, and three idle JVMs disturb other programs on their core.
+//!
+//! All rounds count, even unusually slow ones. At a fixed rate, an idempotent producer writes JSON records with
+//! `acks=all`, and a consumer verifies that each arrives once.
+//!
+//! A measurement takes 3 s. It is overloaded if the brokers use 90 % of their core, the median latency exceeds 100 ms,
+//! or the last record is half a second late. An overloaded measurement is repeated once. System calls are counted only
+//! with `perf` and root.
 
 use std::{
     thread::sleep,

@@ -2,6 +2,23 @@
 //!
 //! Each program gets one cluster with two listeners and three topics. The loads take turns, and the replicas fetch without TLS.
 //! `journal` repeats the synced load on ext4 with a journal, and `sizing` the plain load at six times the rate.
+//!
+//! Each topic has 100 partitions, three replicas, and segments of 2 MiB, so that segments roll. The producer sends
+//! 5,000 records of 1 KB per second, without keys, with `acks=all` and default batching. The consumer verifies that
+//! each record arrives once. Retention keeps one minute, and runs every 30 s. The main measurement takes five minutes,
+//! and each variant one.
+//!
+//! | Variant | Difference |
+//! |---|---|
+//! | `/tls` | The clients use TLS. |
+//! | `/low` | The rate is 1,000 records per second. |
+//! | `/synced` | The topic has `flush.messages=1`. |
+//! | `/synced/slow` | A preloaded library also adds 2 ms to each sync. Syncs may overlap, as on a cloud volume. |
+//! | `/highest`, `/tls/highest` | Up to six rates run for 4 s each, to find the highest with a p99 below 100 ms. |
+//!
+//! The Java clients get 80 s of warm-up at the full rate before Milena is measured. A result is marked "overloaded" if
+//! both cores were full in more than 5 % of its seconds, or if latency exceeds the limits of the module `cluster`. A
+//! second is full if the kernel counts less than 10 % of it as idle, so its own threads and other programs count too.
 
 use std::{
     path::Path,

@@ -1,10 +1,23 @@
 //! `compat bench`, which `cargo xtask bench` starts with a broker: what Milena costs beside Apache Kafka on this machine.
 //!
-//! One broker on core 1, librdkafka's own client on core 0. What is compared is the broker's CPU time per gigabyte or per
-//! request, not megabytes per second: on one core the client is full before a good broker is. First a JVM is started
-//! for every workload (fresh), then one is warmed up and both brokers take turns, A B B A, the one that waits being
-//! stopped. Each round begins with a calibration, and rounds on a disturbed machine are dropped. `docs/benchmark.md`
-//! tells more.
+//! `help.txt` describes the workloads.
+//!
+//! 1. The benchmark compares CPU time, not MB/s, because the client, not the broker, limits the throughput. The CPU
+//!    time covers all broker threads except the JVM's JIT compilers. Its resolution is 10 ms or better.
+//! 2. The broker runs on core 1 and the client on core 0, both at the highest CPU priority.
+//! 3. Both brokers use the same file system and Kafka's shipped `server.properties`. The JVM has Kafka's default
+//!    options.
+//! 4. Kafka is measured fresh (just started) and warm (after JIT compilation). Runs for the published results (`--only
+//!    page` or `whole-page`) measure a fresh Kafka only for startup time and idle cost.
+//! 5. Milena and Kafka take turns, in alternating order. While one is measured, the other is paused with SIGSTOP.
+//! 6. To detect other load on the machine, each round first times a 1 GB file write and a CPU loop. If either is over
+//!    1.5 times slower than in the median round, the round's results are discarded.
+//! 7. Before large runs, the benchmark fills and frees the page cache, because virtual machines allocate memory slowly
+//!    on first use.
+//! 8. To measure latency, the client sends at a fixed rate, without waiting for responses. The first second's latencies
+//!    are discarded.
+//! 9. Each workload runs five rounds by default. To save time, `--only whole-page` runs only one to three rounds of the
+//!    long workloads.
 
 mod brokers;
 mod client;
@@ -64,6 +77,7 @@ use shell::{say, workspace};
 const REFERENCE: Release = Release::V4_4_0;
 const IDLE_ID: &str = "idle";
 const START_ID: &str = "startup";
+const HELP: &str = include_str!("help.txt");
 
 /// The name and the workloads of each set.
 const SETS: [(&str, &str); 3] = [
@@ -91,9 +105,9 @@ const PATIENCE: Duration = Duration::from_mins(10);
 
 /// What to measure.
 #[derive(Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Run only these workloads (`produce,cold-read`) or sets (`whole-page`, `page`).
-    /// docs/benchmark.md lists the workloads, and those that run without this option.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// How many times each broker is measured.
@@ -124,7 +138,7 @@ impl Options {
         }
     }
 
-    /// Whether Kafka runs only where the performance pages show it.
+    /// Whether Kafka runs only where the published results have it.
     fn is_for_page(&self) -> bool {
         self.only.iter().any(|name| name == "page" || name == "whole-page")
     }
@@ -233,10 +247,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_manual_lists_every_workload() {
-        let page = fs::read_to_string(workspace().join("docs/benchmark.md")).unwrap();
+    fn the_help_lists_every_workload() {
         for name in ids().into_iter().filter_map(|id| id.split('/').next()) {
-            assert!(page.contains(&format!("`{name}`")), "{name} is missing");
+            assert!(HELP.contains(&format!("`{name}`")), "{name} is missing");
         }
     }
 

@@ -1,6 +1,18 @@
 //! Warms Kafka up: it repeats each workload until the workload's figure has stopped falling, or until the time is over.
 //!
 //! The workloads take turns, because a JVM compiles code again when another workload takes a new path through it.
+//!
+//! A workload is warm when both conditions hold:
+//!
+//! * Kafka's CPU cost has stopped falling: none of the last three rounds beat the best earlier round by over 3 %. For
+//!   the workload `cold-read-latency`, the p99 latency must stop falling instead.
+//! * In the last round, the JIT compilers used at most 10 % of a core, so compilation has nearly finished.
+//!
+//! Kafka's warm-up lasts at most 20 minutes on one node, and 15 minutes on three. The limit is 8 minutes in the
+//! workloads `cluster`, `journal`, `sizing` and `perf-tools`, and 3 minutes in `slow-log-dir`.
+//!
+//! Kafka's result is marked "not warm" if this time runs out, or if its JIT compilers used over 10 % of a core in the
+//! median measured round. The JSON results list the warm-up rounds under `warm_ups`.
 
 use std::time::{Duration, Instant};
 

@@ -6,6 +6,8 @@
 //!
 //! Compaction, retention and scrubs run in every round. With `--tables`, further clients check what these leave. Without it,
 //! large partitions move slowly while the faults strike.
+//!
+//! Rounds with Kafka brokers keep two records in flight and turn time retention off, to avoid Kafka's own faults.
 
 mod damage;
 mod fault;

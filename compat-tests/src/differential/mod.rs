@@ -5,6 +5,8 @@
 //!
 //! No request waits, and nothing depends on a clock: retention and compaction are off, and a transaction's markers are
 //! written before the next request. Versions that Kafka 4 removed are not sent.
+//!
+//! The seed changes every 2,000 requests, so `--seed N --requests 2000` repeats one round.
 
 mod comparable;
 mod fetch;

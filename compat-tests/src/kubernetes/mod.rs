@@ -5,6 +5,9 @@
 //!
 //! Each case is a process with its own network, mounts and process ids, and with no inherited variable but `PATH`. All its
 //! files but the logs are in memory. So nothing remains, however it ends.
+//!
+//! The stand-in rejects unknown pod fields: if the chart uses a new one, add it in `spec.rs`. A hosts file replaces
+//! DNS, and TCP forwarders replace Services. `kubectl exec` and `kubectl logs` are not tested.
 
 pub(crate) mod api;
 mod cases;

@@ -2,6 +2,9 @@
 //!
 //! Each case has a source and a target of its own. It drives the mirror with `milena cluster-mirrors`, and compares the
 //! clusters with a client that shares no code with the mirror.
+//!
+//! Batches must be equal byte by byte, except for leader epochs. Any case fails if a log or command shows a password or
+//! private key. The case `full-disk` needs root, and the case `upgrade` needs `--from BINARY`.
 
 pub(crate) mod applications;
 mod cut_over;

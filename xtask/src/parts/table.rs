@@ -1,4 +1,4 @@
-//! All parts of the tests. `docs/testing.md` describes them, and the workflows are a matrix over this table.
+//! All parts of the tests. `docs/internals/testing.md` describes them, and the workflows are a matrix over this table.
 
 use super::{
     Input::{Optimised, Release, Source, TestBuild},

@@ -27,6 +27,25 @@
 //! | `dense_requests`, `descriptors` | limits the memory of decoded requests, and open files |
 //! | `auto_creation`, `streams_topics` | automatic creation of topics, including internal topics |
 //! | `logging` | log format and levels |
+//!
+//! # Shared locks and tasks
+//!
+//! These can become bottlenecks on a large machine:
+//!
+//! | lock or task | used by |
+//! |---|---|
+//! | a partition's append lock | each batch being written |
+//! | a connection's task | its requests, in order |
+//! | a fetcher's task | each batch of its partitions, unless their disk is slow |
+//! | the list of consumer fetch sessions | each Fetch with a session, which locks the list twice, briefly; librdkafka uses no fetch sessions |
+//! | follower sessions | each follower Fetch |
+//! | the memory budget for requests | requests and responses above 16 KiB |
+//! | quota rates | clients with a quota |
+//! | decompression buffers | compressed batches; there is one buffer per thread, limited to one per 128 MiB of memory, but never fewer than eight |
+//! | a coordinator's partition | its groups or transactions; each request that changes them makes its own append, one after another |
+//! | the process's memory map | reads that query the page cache with `mincore`: those of uncached data, and all reads behind the log end on overlayfs, before Linux 6.5, or under a seccomp filter (as in most containers). Elsewhere `cachestat` takes its place. |
+//! | tokio's poller and timers | every socket wake-up and deadline |
+//! | a log dir's sync queue, with 16 workers | topics with `flush.messages`; also every log, once for each MiB written to it |
 
 pub mod audit;
 mod authorizer_log;

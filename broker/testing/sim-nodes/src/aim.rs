@@ -1,6 +1,9 @@
 //! Faults that wait for work in progress, and hit it. Random faults seldom do, because most work takes only a moment.
 //!
 //! Each kind of work has one such fault at a time, beside the random ones. Most are short, so that the work is soon taken up again.
+//!
+//! Few operations run while random faults keep several nodes broken. So aimed faults continue for at least 30 s after
+//! the random ones end, except with `--mirror`. Each one logs `AIMED`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

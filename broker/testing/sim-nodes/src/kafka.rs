@@ -2,6 +2,13 @@
 //!
 //! Three controllers share one log, so Raft itself is not simulated. Brokers still see Raft's effects: records that are not committed
 //! yet, elections that drop such records, and snapshots. The controllers run as tasks of the clients' host.
+//!
+//! In two of three seeds (`kafka-sessions`), the network removes Milena's additions from the messages between brokers,
+//! so they replicate by Kafka's rules. Some seeds (`old-kafka`) have the request versions of Kafka 3.9, and no eligible
+//! leader replicas.
+//!
+//! This mode omits the features that are off while joined, and the faults after which Kafka may lose acknowledged
+//! records. If a partition has no leader, the operator compares the logs, and elects the best one.
 
 mod election;
 mod quorum;

@@ -1,6 +1,32 @@
 //! Simulates whole nodes and their clients, one seed in each process.
 //!
 //! [`run`] is the command `simulate-nodes`.
+//!
+//! # What must hold
+//!
+//! The clients check their responses:
+//!
+//! * Every acknowledged record exists once, at its offset, in its producer's order. A consumed record never changes.
+//! * A group never sees an offset older than its last commit.
+//! * Transactions are atomic, and their outcome matches what the producer was told.
+//! * If a backup calls the offsets that it read during a hold atomic, they split no transaction, including its offset
+//!   commit. Each seed prints the number of such *cuts*. With a fast network and fast disks, the backup must get one
+//!   after the last fault. It does not run beside faults that may lose records.
+//! * Every broker knows a created topic, and a recreated topic has no old records.
+//! * A share group loses no record and gets no aborted record. Under one leader, only one consumer at a time has a
+//!   record's lock. After a confirmed acknowledgement, only a former leader may redeliver an accepted record.
+//!
+//! Other checks inspect the nodes and their disks. Each file in `checks` begins with its rule and the exceptions. For
+//! example, no node removes the last copy of an acknowledged record, all replicas catch up after the last fault, and a
+//! healthy majority makes progress. Checks that wait for progress have a time limit of about 20 s, or up to 47 s with
+//! slow networks and disks. The replicas of compacted topics are not checked if the seed's faults may lose records.
+//!
+//! # What is not simulated
+//!
+//! Only background disk syncs can be slow or hang. Other file operations, compactions and moves between log dirs would
+//! block the simulator's only thread, so they take no simulated time. No append, election or shutdown can overlap them.
+//! All files have the modification time 0, so a segment without readable timestamps counts as expired. There is no TLS
+//! or SASL. A node's two log dirs share one disk, which never fails while the node runs.
 #![expect(clippy::print_stdout, reason = "it is a command")]
 
 mod administrator;

@@ -5,6 +5,9 @@
 //! [`standby`] instead.
 //!
 //! The clients' host is at the site of the copy. Whatever concerns the source runs [`at`] its site.
+//!
+//! This mode omits the fault kind `large-partitions`, faults that lose records, and most faults that need an operator.
+//! In the log, the source cluster's nodes are numbered from 11, and the target cluster's from 21.
 
 mod commands;
 mod groups;

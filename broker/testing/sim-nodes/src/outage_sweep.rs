@@ -8,6 +8,8 @@
 //! topics. Node 4 is the only controller, so the quorum needs no broker.
 //!
 //! These logs have one leader epoch and no transactions, and were all in sync. The [`wide`] sweep samples other histories.
+//!
+//! Any 126 consecutive seeds have each case once. In every second such pass, the cleaners run after the outage.
 
 mod cases;
 mod clients;

@@ -1,6 +1,8 @@
 //! One outage of all three nodes in each seed, with power cuts, and with or without eligible leader replicas.
 //!
 //! Node 3 leads some partitions and follows others. It is the one that stays away, or gets a new disk.
+//!
+//! Any 36 consecutive seeds have each case.
 
 use std::sync::Arc;
 use std::time::Duration;

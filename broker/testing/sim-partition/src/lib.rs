@@ -9,6 +9,9 @@
 //! The same seed gives the same bytes of trace. [`Planted`] bugs show that the invariants would notice.
 //!
 //! Absent: Raft (the metadata log is one list of images; a failover loses requests and answers), transactions, groups.
+//!
+//! Throttles, very high offsets and rebuilds of compacted logs are not simulated either. The node simulator checks the
+//! assumptions of this one, which `broker/testing/sim-nodes/src/checks/promises.rs` lists.
 
 mod broker;
 mod clients;

@@ -1,4 +1,7 @@
 //! How long it takes to create many partitions, and to lead all of them again after the active controller is killed.
+//!
+//! The pause grows with the number of partitions, because a broker reports new leaders only after applying the whole
+//! metadata change.
 
 use std::time::Instant;
 

@@ -2,6 +2,17 @@
 //!
 //! Each round hits the node that is the active controller and leads a third of the partitions. Three clients work all the while.
 //! Whatever succeeded for the two in `compat-tests/java/FailoverClients.java` must be there on every node.
+//!
+//! * One client keeps creating topics, to measure how long the cluster is unavailable. It retries if it gets no
+//!   response within a second.
+//! * A Java producer and a librdkafka producer use default settings. Each writes to six partitions with three replicas
+//!   and `min.insync.replicas=2`, and reports the longest pause.
+//! * The clients send at intervals, so a measured pause can be too long by one interval: 50 ms with SIGKILL, 5 ms with
+//!   SIGTERM, 200 ms with SIGSTOP. After an error, librdkafka also waits for `retry.backoff.ms` (100 ms).
+//! * After SIGSTOP, connections stay open, so a producer waits for its own timeout: `request.timeout.ms` in Java,
+//!   `socket.timeout.ms` in librdkafka. `--request-timeout-ms` sets both.
+//!
+//! Build the broker first, with `cargo build --release -p milena`. The results go to `target/failover`.
 
 mod clients;
 mod librdkafka;

@@ -2,6 +2,10 @@
 //!
 //! All members live in one thread and say what a consumer would say, but none waits for its next heartbeat: what is left
 //! is the broker's part of a rebalance.
+//!
+//! A rebalance is timed until all members know their partitions. Both brokers have `group.initial.rebalance.delay.ms=0`
+//! and `group.consumer.assignment.interval.ms=0`. With 100 members and Milena, most of the measured time is spent in
+//! this client thread. The 1,000 partitions stay on the broker while other workloads run.
 
 use std::{
     thread::sleep,

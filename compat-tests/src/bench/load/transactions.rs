@@ -1,4 +1,6 @@
 //! `transactions`: one producer of librdkafka, one transaction after the other.
+//!
+//! A commit is timed from the transaction's last `send`.
 
 use std::{
     sync::mpsc::{Receiver, Sender, channel},

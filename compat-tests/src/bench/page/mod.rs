@@ -1,4 +1,4 @@
-//! `cargo xtask charts`: generates the charts and the tables of both performance pages from the JSON of the benchmark.
+//! `cargo xtask charts`: generates the charts and the tables of `docs/performance.md` from the JSON of the benchmark.
 //!
 //! `docs/performance/run.json` keeps the medians and ranges. All the rest follows from that file, and a test checks it.
 
@@ -22,10 +22,9 @@ use crate::{
     Outcome,
     bench::shell::{say, workspace},
 };
-use rows::{CHARTS, MAIN_ROWS, REFERENCE_ROWS, Row};
+use rows::{CHARTS, ROWS, Row};
 
 const PAGE: &str = "docs/performance.md";
-const REFERENCE_PAGE: &str = "docs/performance-reference.md";
 const COPY: &str = "docs/performance/run.json";
 const BEGIN: &str = "<!-- `cargo xtask charts` generates everything from here -->\n";
 const END: &str = "<!-- to here -->\n";
@@ -99,13 +98,11 @@ fn generated() -> Outcome<Vec<(String, String)>> {
     let mut files: Vec<_> =
         CHARTS.iter().map(|it| (format!("docs/performance/{}.svg", it.file), chart::svg(it, &results))).collect();
 
-    let reference = [results.tables(REFERENCE_ROWS), results.floors(), results.list_of_runs()].concat();
-    for (path, tables) in [(PAGE, results.tables(MAIN_ROWS)), (REFERENCE_PAGE, reference)] {
-        let page = fs::read_to_string(workspace().join(path))?;
-        let (before, rest) = page.split_once(BEGIN).ok_or_else(|| format!("{path} has no first marker"))?;
-        let (_, after) = rest.split_once(END).ok_or_else(|| format!("{path} has no second marker"))?;
-        files.push((path.to_owned(), [before, BEGIN, &tables, "\n", END, after].concat()));
-    }
+    let page = fs::read_to_string(workspace().join(PAGE))?;
+    let (before, rest) = page.split_once(BEGIN).ok_or_else(|| format!("{PAGE} has no first marker"))?;
+    let (_, after) = rest.split_once(END).ok_or_else(|| format!("{PAGE} has no second marker"))?;
+    let (tables, runs) = (results.tables(ROWS), results.list_of_runs());
+    files.push((PAGE.to_owned(), [before, BEGIN, &tables, &runs, "\n", END, after].concat()));
     Ok(files)
 }
 
@@ -195,7 +192,7 @@ impl Results {
                     self.line(figure, row.label, is_first)
                 }));
             }
-            tables.push(table(section[0].label, ["Milena", "Kafka", "Milena / Kafka"], &lines));
+            tables.push(table(section[0].label, &lines));
         }
         tables.concat()
     }
@@ -216,19 +213,6 @@ impl Results {
         [workload, format!("{}, {}", figure.metric, figure.unit), milena, kafka, ratio, commit]
     }
 
-    /// The table of the floors, with each broker's median as a multiple of the floor.
-    fn floors(&self) -> String {
-        let line = |figure: &Figure| {
-            let floor = figure.floor?;
-            let times = |cell: Option<Cell>| Some(short(cell?.median()? / floor.median()?));
-            let [milena, kafka] = [figure.milena, figure.kafka].map(|cell| times(cell).unwrap_or_default());
-            let [workload, metric, .., commit] = self.line(figure, "", true);
-            Some([workload, metric, floor.text(), milena, kafka, commit])
-        };
-        let lines: Vec<_> = self.figures.iter().filter_map(line).collect();
-        table("Floors", ["[Floor](benchmark.md#floors)", "Milena / floor", "Kafka / floor"], &lines)
-    }
-
     /// The runs, grouped by their machine and software.
     fn list_of_runs(&self) -> String {
         let mut groups: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -237,7 +221,7 @@ impl Results {
         }
         let groups: Vec<_> =
             groups.iter().map(|(machine, runs)| format!("\n{machine}:\n\n{}", runs.concat())).collect();
-        format!("\n## The runs\n{}", groups.concat())
+        format!("\n### The runs\n{}", groups.concat())
     }
 }
 
@@ -281,7 +265,7 @@ impl Cell {
 
 /// A table in Markdown, or nothing if it has no lines. Empty columns are left out. If all lines have the same commit,
 /// a sentence replaces that column.
-fn table(heading: &str, [first, second, third]: [&str; 3], lines: &[Line]) -> String {
+fn table(heading: &str, lines: &[Line]) -> String {
     let Some([.., commit]) = lines.first() else { return String::new() };
     let has_one_commit = lines.iter().all(|[.., other]| other.is_empty() || other == commit);
     let columns: Vec<_> = (0..if has_one_commit { 5 } else { 6 })
@@ -295,7 +279,7 @@ fn table(heading: &str, [first, second, third]: [&str; 3], lines: &[Line]) -> St
     if has_one_commit {
         output.push(format!("Measured at commit `{commit}`.\n"));
     }
-    output.push(format!("| {} |", join(["Workload", "Metric", first, second, third, "Commit"], " | ")));
+    output.push(format!("| {} |", join(["Workload", "Metric", "Milena", "Kafka", "Milena / Kafka", "Commit"], " | ")));
     output.push(format!("|{}|", join(["---", "---", "--:", "--:", "--:", "---"], "|")));
     output.extend(lines.iter().map(|line| format!("| {} |", join(line.each_ref().map(String::as_str), " | "))));
     output.join("\n") + "\n"
@@ -348,7 +332,7 @@ mod tests {
             let row = |metric, kafka: &Value| json!({ "workload": "produce", "metric": metric, "unit": "s/GB", "milena": cell, "kafka_warm": kafka });
             let mut results = Results::default();
             results.add(&json!({ "conditions": {}, "results": [row("broker CPU", &cell), row("JIT compilers", compilers)] })).unwrap();
-            [results.tables(MAIN_ROWS).contains("| 1.00 |"), chart::svg(&CHARTS[0], &results).contains("large batches")]
+            [results.tables(ROWS).contains("| 1.00 |"), chart::svg(&CHARTS[0], &results).contains("large batches")]
         };
         assert_eq!(is_compared(&json!({ "median": 3.0, "min": 3.0, "max": 3.0 })), [true; 2]);
         assert_eq!(is_compared(&json!({ "median": 30.0, "min": 30.0, "max": 30.0 })), [false; 2]);
@@ -359,12 +343,12 @@ mod tests {
         json!({ "median": value, "min": value, "max": value })
     }
 
-    /// The reference tables of one run, after it was saved in the format of `run.json` and loaded again.
+    /// The tables of one run, after it was saved in the format of `run.json` and loaded again.
     fn page_of(rows: &[Value], warm_ups: &[Value]) -> String {
         let mut results = Results::default();
         results.add(&json!({ "conditions": {}, "results": rows, "warm_ups": warm_ups })).unwrap();
         let results: Results = serde_json::from_str(&results.json().unwrap()).unwrap();
-        [results.tables(REFERENCE_ROWS), results.floors()].concat()
+        results.tables(ROWS)
     }
 
     #[test]
@@ -384,20 +368,14 @@ mod tests {
         assert!(cold.contains("| 2.00 | 4.00 | not warm |"));
     }
 
-    #[test]
-    fn a_floor_has_a_row_with_the_multiples_of_both_brokers() {
-        let row = json!({ "workload": "cached-read", "metric": "broker CPU", "unit": "s/GB", "milena": cell(3.0), "kafka_warm": cell(4.0), "floor": cell(2.0) });
-        assert!(page_of(&[row], &[]).contains("| `cached-read` | broker CPU, s/GB | 2.00 | 1.50 | 2.00 |"));
-    }
-
-    fn rows_of_both_pages() -> impl Iterator<Item = &'static Row> {
-        MAIN_ROWS.iter().chain(REFERENCE_ROWS).filter(|row| !row.workload.is_empty())
+    fn rows_with_figures() -> impl Iterator<Item = &'static Row> {
+        ROWS.iter().filter(|row| !row.workload.is_empty())
     }
 
     #[test]
     fn no_figure_is_in_two_tables() {
         let mut seen = BTreeSet::new();
-        for row in rows_of_both_pages() {
+        for row in rows_with_figures() {
             assert!(seen.insert((row.workload, row.metric)), "{} {:?}", row.workload, row.metric);
         }
     }
@@ -410,7 +388,7 @@ mod tests {
                 let row = json!({ "workload": id, "metric": "broker CPU", "unit": "s/GB", "milena": cell(1.0) });
                 results.add(&json!({ "conditions": { "commit": commit }, "results": [row] })).unwrap();
             }
-            results.tables(MAIN_ROWS)
+            results.tables(ROWS)
         };
         assert!(tables(["abc", "abc"]).contains("Measured at commit `abc`.\n\n| Workload | Metric | Milena |\n"));
         let mixed = tables(["abc", "def"]);
@@ -421,7 +399,7 @@ mod tests {
     fn one_set_has_the_workloads_of_all_rows() {
         let only = ["whole-page".to_owned()];
         let named = crate::bench::named(&only).unwrap();
-        for row in rows_of_both_pages() {
+        for row in rows_with_figures() {
             let mut with_variants =
                 crate::bench::standalone::ALL.iter().map(|(id, ..)| *id).chain([crate::bench::perf_tools::ID]);
             let whole = with_variants.find(|id| row.workload.starts_with(id));

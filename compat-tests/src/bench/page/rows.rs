@@ -1,4 +1,4 @@
-//! The figures that the charts and the two pages show, and their labels. A row is left out if no run has its figure.
+//! The figures that the charts and the page show, and their labels. A row is left out if no run has its figure.
 
 /// A figure of the benchmark.
 pub(super) struct Row {
@@ -16,7 +16,6 @@ pub(super) struct Chart {
 
 const CORE: (&str, &str) = ("total broker CPU", "% of a core");
 const GIGABYTE: (&str, &str) = ("broker CPU", "s/GB");
-const P50: (&str, &str) = ("end-to-end p50", "ms");
 const P99: (&str, &str) = ("end-to-end p99", "ms");
 const P999: (&str, &str) = ("end-to-end p99.9", "ms");
 const MAXIMUM: (&str, &str) = ("end-to-end maximum", "ms");
@@ -29,10 +28,6 @@ const MEMORY: (&str, &str) = ("memory", "MB resident");
 const ALL_MEMORY: (&str, &str) = ("total broker memory", "MB resident");
 const START: (&str, &str) = ("time to first Metadata response", "ms");
 const FIRST_RECORD: (&str, &str) = ("time to first record", "ms");
-const NODE_MEMORY: (&str, &str) = ("memory per node", "MB resident");
-const REBALANCE: (&str, &str) = ("broker CPU", "ms/rebalance");
-const JOIN: (&str, &str) = ("rebalance after join", "ms");
-const LEAVE: (&str, &str) = ("rebalance after leave", "ms");
 
 pub(super) const CHARTS: [Chart; 2] = [
     Chart {
@@ -67,8 +62,8 @@ pub(super) const CHARTS: [Chart; 2] = [
     },
 ];
 
-/// The rows of `docs/performance.md`, which matter most to someone who chooses a broker.
-pub(super) const MAIN_ROWS: &[Row] = &[
+/// The rows of `docs/performance.md`, for someone who chooses or sizes a broker. `run.json` has all others.
+pub(super) const ROWS: &[Row] = &[
     heading("Three nodes on two cores"),
     row("cluster", CORE, "5,000 records/s"),
     row("cluster", ALL_MEMORY, ""),
@@ -77,6 +72,8 @@ pub(super) const MAIN_ROWS: &[Row] = &[
     row("cluster", MAXIMUM, ""),
     row("cluster", PAUSE, ""),
     row("perf-tools", CORE, "the same rate from Kafka's performance tools"),
+    row("cluster/low", CORE, "1,000 records/s"),
+    row("cluster/low", P99, ""),
     row("slow-log-dir/leader", P99, "beside a slow log dir of the leader"),
     row("slow-log-dir/follower", P99, "beside a slow log dir of a follower"),
     row("cluster/tls", CORE, "with TLS"),
@@ -109,81 +106,12 @@ pub(super) const MAIN_ROWS: &[Row] = &[
     heading("In a test suite"),
     row("first-record", FIRST_RECORD, "one new node"),
     row("first-record/3", FIRST_RECORD, "three new nodes"),
-];
-
-/// The rows of `docs/performance-reference.md`.
-pub(super) const REFERENCE_ROWS: &[Row] = &[
-    heading("Three nodes on two cores"),
-    row("cluster/tls", ALL_MEMORY, ""),
-    row("cluster/tls", P99, ""),
-    row("cluster/low", CORE, "1,000 records/s"),
-    row("cluster/low", P99, ""),
-    heading("A sync before each acknowledgement"),
-    row("cluster/synced", P50, ""),
-    row("cluster/synced", MAXIMUM, ""),
-    row("cluster/synced", ("fdatasync on the idle disk", "ms"), ""),
-    row("cluster/synced/slow", CORE, "syncs take 2 ms longer"),
-    row("cluster/synced/slow", P50, ""),
-    row("cluster/synced/slow", P99, ""),
-    row("journal", P50, "ext4 with a journal"),
-    row("journal", ("fdatasync on the idle disk", "ms"), ""),
     heading("Three nodes on one core"),
-    row("replicated-single/low", CORE, "100 records/s"),
-    row("replicated-single/java/low", CORE, ""),
-    row("compressed/lz4", CORE, "20,000 records/s"),
-    row("compressed/lz4/low", CORE, "2,000 records/s"),
-    row("compressed/zstd", CORE, "20,000 records/s"),
-    row("compressed/zstd/low", CORE, "2,000 records/s"),
-    row("replicated-idle", CORE, "104 partitions"),
-    row("replicated-produce", ("total broker CPU", "s/GB"), "large batches"),
-    row("replicated-idle/10000", CORE, "10,000 partitions"),
     row("replicated", CORE, "100 partitions, 2,000 records/s"),
-    row("replicated", P99, ""),
     row("replicated/java", CORE, ""),
-    row("replicated-single", CORE, "500 records/s"),
-    row("replicated-single", P50, ""),
-    row("replicated-single", ("system calls", "per record"), ""),
-    heading("One node"),
-    row("produce/16", GIGABYTE, "16 partitions"),
-    row("small-records", GIGABYTE, "100 bytes"),
-    row("small-batches", REQUEST, "16 KB"),
-    row("small-requests", REQUEST, "one record each"),
-    row("cold-read", THROUGHPUT, ""),
-    row("cold-read/unverified", THROUGHPUT, ""),
-    row("catch-up", GIGABYTE, "1,000 partitions from disk"),
-    row("tls", GIGABYTE, "producer"),
-    row("tls/fetch", GIGABYTE, "consumer"),
-    row("ack-latency", ("ack p50", "µs"), "1,000 records/s"),
-    row("synced-latency", ("ack p50", "µs"), "`flush.messages=1`"),
-    row("synced-latency", ("ack p99", "µs"), ""),
-    row("synced-latency", ("broker CPU", "µs/message"), ""),
-    row("cold-read-latency", ("p99 alone", "µs"), ""),
-    row("cold-read-latency", ("p99 during cold reads", "µs"), ""),
-    row("cold-read-latency", ("p99 during cold reads", "relative to p99 alone"), ""),
-    row("transactions", ("commit p50", "ms"), ""),
-    row("transactions/10", TRANSACTION, "ten per second"),
-    row("transactions/10", ("commit p50", "ms"), ""),
-    row("transactions/10", ("commit p99", "ms"), ""),
-    heading("In a test suite"),
-    row("first-record", NODE_MEMORY, "one node"),
-    row("first-record/3", NODE_MEMORY, "three nodes"),
-    heading("Groups"),
-    row("rebalance/1", JOIN, "classic, 1 member"),
-    row("rebalance/100", JOIN, "classic, 100 members"),
-    row("rebalance/100", REBALANCE, ""),
-    row("rebalance/848/1", JOIN, "KIP-848, 1 member"),
-    row("rebalance/848/1", LEAVE, ""),
-    row("rebalance/848/1", REBALANCE, ""),
-    row("rebalance/848/10", LEAVE, "KIP-848, 10 members"),
-    row("rebalance/848/10", REBALANCE, ""),
-    row("rebalance/848/100", JOIN, "KIP-848, 100 members"),
-    row("rebalance/848/100", REBALANCE, ""),
     heading("Replication at 50 ms"),
-    row("long-link/1", THROUGHPUT, "one partition"),
     row("long-link/16", THROUGHPUT, "16 partitions"),
-    row("long-link/1/tuned", THROUGHPUT, "larger buffers and fetches"),
-    row("long-link/16/tuned", THROUGHPUT, ""),
-    row("long-link/16/fetchers", THROUGHPUT, "`num.replica.fetchers=4`"),
+    row("long-link/16/tuned", THROUGHPUT, "larger buffers and fetches"),
 ];
 
 /// Begins a new table. This row has no workload.

@@ -1,7 +1,24 @@
 //! `compat sweep`, which `cargo xtask bench --sweep` starts: the cost of a unit of work at 1, 10 and 100 times a size.
 //!
 //! `directions` is the table of what grows. `records` and `coordinators` make the loads, `meter` runs and measures one, and
-//! `row` prints the result. `docs/sweep.md` describes the method.
+//! `row` prints the result. `help.txt` describes the directions.
+//!
+//! * **Load.** One thread sends raw requests as fast as the broker answers, but large requests write at most 200 MB/s.
+//!   A response with an error code fails the direction. Only a request to a coordinator that is not ready is sent
+//!   again, and it counts once.
+//! * **CPU time** is that of all nodes during one second, without the JVM's compiler threads. Brokers and client share
+//!   two cores. One second is noisy, so measure a surprising cell again with `--only`.
+//! * **Warm-up.** One Kafka serves all directions with the same nodes. Before each cell, the load runs until the
+//!   compilers use less than 5 % of a core, or until a time limit. † marks a cell in which they still used more than
+//!   25 %. Kafka was then not fully warm, which favours Milena.
+//! * **Ratio** is Milena's cost divided by Kafka's. **Growth** is the cost at the largest size divided by that at the
+//!   smallest. A ratio above 0.5 and a growth above 2 are bold.
+//! * **Memory** is the growth of anonymous memory from the start of the direction to the largest size, in all and
+//!   divided by that size. The JSON has resident memory too, for each size. Milena starts anew for each direction.
+//!   Kafka's figure says little, because the JVM reuses its heap of 1 GB.
+//! * **Pause.** At the largest size, work arrives at a fixed rate: half of the highest that Milena reached at any of
+//!   the three sizes. `SIGSTOP` stops the leader for two seconds. The backlog must then drain within 15 seconds. For
+//!   cheap requests, the client limits the highest rate.
 
 mod coordinators;
 mod directions;
@@ -37,6 +54,7 @@ const SETUP_PATIENCE: Duration = Duration::from_mins(3);
 
 /// What to measure.
 #[derive(Args)]
+#[command(after_help = include_str!("help.txt"))]
 pub(crate) struct Options {
     /// Run only these directions (`producers,search/zstd`). `search` selects all that begin with `search/`.
     #[arg(long, value_delimiter = ',')]

@@ -1,6 +1,27 @@
 //! What must hold after every step. One file each; the names are those that a failing run prints.
 //!
 //! Three more are checked where they can be seen: `converges` at the end of a run, `scrubs` before a fault, and `starts` whenever a broker opens its log.
+//!
+//! The main invariant: with `min.insync.replicas` = m, acknowledged records survive m-1 simultaneous crashes or power
+//! cuts. A broker counts as failed until it is back in sync. With `flush.messages=1`, acknowledged records survive any
+//! number of such failures.
+//!
+//! # What `DeleteRecords` changes
+//!
+//! The invariants allow records removed by `DeleteRecords` to reappear after a crash or an election, provided they were
+//! once committed.
+//!
+//! After all of an idempotent producer's records are deleted, a replica may forget the producer's sequence number. As
+//! the leader, this replica accepts the producer's next batch with any sequence number. So the invariants allow that
+//! one batch to repeat or skip records.
+//!
+//! A leader may know a producer, but not recognise one of its retried batches as a duplicate. It then rejects the retry
+//! as out of sequence. The invariants allow a permanent rejection in only three cases:
+//!
+//! * the leader had forgotten the producer, and has since accepted another of its batches;
+//! * the retried batch was deleted, or has been uploaded to remote storage;
+//! * the log was reopened or truncated, and the retried batch is more than 16 MiB (or `segment.bytes`, if less) before
+//!   the active segment.
 
 mod committed;
 mod consumer;

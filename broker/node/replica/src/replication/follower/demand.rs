@@ -5,6 +5,10 @@
 //! a response, and between two full responses: then the leader or the link limits it.
 //!
 //! A change replaces the connections, so the follower returns to one fetcher only after a long time with far less load.
+//!
+//! The broker then runs up to one fetcher per two cores, divided among the brokers that it fetches from, and 1 to 8 for
+//! each. With little memory it runs fewer, so that their number times `replica.fetch.response.max.bytes` stays within a
+//! sixteenth of its memory. Throttled replicas add no fetchers.
 
 use std::time::Duration;
 
