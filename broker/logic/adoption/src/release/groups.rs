@@ -41,7 +41,7 @@ pub fn check_groups(dirs: &[LogDir]) -> Findings {
              and stop the members of these groups. When a group has been empty for a minute, commit its offsets again \
              with \"kafka-consumer-groups.sh --bootstrap-server HOST:PORT --group GROUP \
              --reset-offsets --all-topics --to-current --execute\". Wait until \
-             \"milena storage release --dry-run\" passes on all nodes, and remove the config. See docs/moving-reference.md",
+             \"milena storage release --dry-run\" passes on all nodes, and remove the config. See docs/moving.md",
         );
         Ok(())
     })
