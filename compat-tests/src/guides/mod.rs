@@ -21,8 +21,10 @@ use crate::{
 };
 use page::Page;
 
-const GUIDES: [&str; 14] = [
+const GUIDES: [&str; 16] = [
+    "a-consumer-lags",
     "back-up-and-restore",
+    "erase-personal-data",
     "joining-kafka",
     "moving-from-a-hosted-kafka",
     "moving-from-kafka",
@@ -38,8 +40,10 @@ const GUIDES: [&str; 14] = [
     "../security",
 ];
 /// The gate leaves these out. Most wait for a Kafka, or need Telegraf or an identity provider.
-const SLOW: [&str; 6] = [
+const SLOW: [&str; 8] = [
+    "a-consumer-lags",
     "back-up-and-restore",
+    "erase-personal-data",
     "joining-kafka",
     "moving-from-a-hosted-kafka",
     "metrics-pipeline",
