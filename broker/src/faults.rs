@@ -1,7 +1,14 @@
-//! Makes the requests of clients fail, in a node of `milena dev` (docs/in-your-tests-reference.md).
+//! Makes the requests of clients fail, in a node of `milena dev` (docs/in-your-tests.md).
 //!
 //! The launcher sends its rules to each node. It keeps their counts itself, because they apply to all nodes together,
 //! so a node asks the launcher before a rule fires. Other nodes have no [`Faults`].
+//!
+//! * After a rule has closed a connection, the node executes none of its later requests.
+//! * `fail` closes the connection of a Produce with `acks=0`, as Kafka does after an error. It skips a request whose
+//!   response has no place for the error, such as a Metadata request for all topics. A share session goes on after it.
+//! * A Fetch within a session does not list its partitions. While a rule needs them, the node responds with
+//!   `FETCH_SESSION_ID_NOT_FOUND`, and the client sends a full Fetch. That does not count as firing.
+//! * Rules come only through the node's standard input. No key or request can add one.
 
 mod failure;
 mod message;

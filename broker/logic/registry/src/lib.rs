@@ -2,7 +2,7 @@
 //!
 //! [`Image::apply`] takes the records in the order of the log. [`Image::respond`] changes nothing: it returns a response, and the
 //! records that must be committed before the response is sent.
-//! An id or a GUID never names two schemas. `docs/schemas-api.md` has the formats.
+//! An id or a GUID never names two schemas. The module `record` has the formats.
 
 mod change;
 mod contract;

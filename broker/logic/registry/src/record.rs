@@ -1,4 +1,18 @@
 //! The records of the topic. Compaction compares the bytes of keys, so their members have a fixed order and no white space.
+//!
+//! The format is Confluent's. Milena adds the fields `guid` and `followsContext`, and the NOOP records.
+//!
+//! | key | value |
+//! |---|---|
+//! | `{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}` | `subject`, `version`, `id`, `schemaType` (except for Avro), `references`, `metadata`, `ruleSet`, `schema`, `deleted`, `guid` (unless it is the default GUID). A tombstone deletes permanently. |
+//! | `{"keytype":"DELETE_SUBJECT","subject":"s","magic":0}` | `subject`, and the highest soft-deleted `version` |
+//! | `{"keytype":"CONFIG","subject":null,"magic":0}` | `compatibilityLevel` and the other settings |
+//! | `{"keytype":"MODE","subject":null,"magic":0}` | `mode`, and `followsContext` if a user without the cluster permission has set READWRITE |
+//! | `{"keytype":"CONTEXT","tenant":"default","context":".name","magic":0}` | `tenant`, `context` |
+//! | `{"keytype":"NOOP","subject":"__milena_id_7","magic":0}` | the deleted schema's `fingerprint`, `guid` and `meaning`, and the time `ts` |
+//! | `{"keytype":"NOOP","subject":"__milena_lost_ids","magic":0}` | the `logStartOffset` below which an operator has accepted the loss of records, the `highestId` that may be lost, and `ts` |
+//!
+//! An update keeps a record's unknown fields. Records that are unreadable or have an unknown `keytype` are skipped.
 
 use std::sync::OnceLock;
 

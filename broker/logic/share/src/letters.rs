@@ -2,6 +2,9 @@
 //!
 //! A letter has six headers that name its record, and the time of its writing. A copy adds the record's key, value and
 //! other headers. Source: `ShareGroupDLQRecordHelper`, `ShareGroupDLQRecordFetcher`.
+//!
+//! A letter that is too large for its topic omits the record's headers, or else the whole copy. Offset gaps, transaction
+//! markers, and aborted records under `read_committed` get no letter.
 
 use std::collections::BTreeMap;
 

@@ -2,6 +2,9 @@
 //!
 //! A former member's session can keep a window through a reset or a deletion. The state epoch shows a reset, but it begins
 //! again with a new group of the same name.
+//!
+//! So the leader rereads the stored state at a consumer's first fetch, and after two seconds without a fetch. That can
+//! delay the fetch by up to three seconds, regardless of `fetch.max.wait.ms`.
 
 use milena_protocol::Offset;
 

@@ -34,6 +34,7 @@ const KEYS_OF_FAST_RETENTION: [(&str, &str); 2] =
 const PORTS_WITH_LOGIN: [(&str, &str); 2] = [("console.listener", ""), ("schema.registry.listener", "")];
 
 #[derive(Debug, Args)]
+#[command(after_help = include_str!("help.txt"))]
 pub(in crate::cli) struct Arguments {
     /// Create this topic first; may be repeated
     #[arg(long = "topic", value_name = "NAME[:PARTITIONS[:REPLICAS[:POLICY]]]")]
@@ -41,7 +42,8 @@ pub(in crate::cli) struct Arguments {
     /// Create a topic of --topic with this config; may be repeated
     #[arg(long = "topic-config", value_name = "TOPIC:KEY=VALUE")]
     topic_configs: Vec<String>,
-    /// The number of nodes; a cluster of three survives the loss of one node
+    /// The number of nodes; a cluster of three survives the loss of one node. Topics get up to three replicas, and
+    /// with three or more nodes, min.insync.replicas is 2
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
     /// The port of the first node; the others use the next ports. By default, nodes get free ports
@@ -62,7 +64,8 @@ pub(in crate::cli) struct Arguments {
     /// Apply retention.ms and retention.bytes within seconds
     #[arg(long)]
     fast_retention: bool,
-    /// Keep the data and the logs in this directory, instead of a temporary one
+    /// Keep the data and the logs in this directory, instead of a temporary one. Later runs use the same ports, need
+    /// the same number of nodes, and do not change the topics that exist
     #[arg(long)]
     pub(super) dir: Option<PathBuf>,
     /// Set a config on every node; may be repeated

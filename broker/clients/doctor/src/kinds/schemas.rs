@@ -11,14 +11,14 @@ kinds! {
     REGISTRY_TOPIC_UNFIT "registry-topic-unfit" Error {
         title: "The topic of the schema registry can lose schemas",
         consequence: "The registry is read-only. If a schema is lost, consumers cannot decode the records that use it.",
-        cure: "Correct the cause shown above. See docs/schemas-access.md for the steps.",
+        cure: "Correct the cause shown above. See \"The topic\" in docs/schemas.md for the steps.",
     }
     REGISTRY_LOST_IDS "registry-lost-ids" Error {
         title: "The topic of the schema registry has lost its oldest records",
         consequence: "The registry assigns no new schema ids, to avoid reusing the id of a lost schema. A broker that \
             has not restarted since the loss still serves the lost schemas.",
         cure: "If a broker still serves the lost schemas, copy them to a temporary registry before that broker \
-            restarts (milena schemas --copy-from). Then follow the steps under \"Lost ids\" in docs/schemas-access.md \
+            restarts (milena schemas --copy-from). Then follow the steps under \"Lost ids\" in docs/schemas.md \
             to copy them back. The last step, POST /ids/skip, makes the original registry assign new ids again.",
     }
     REGISTRY_CONFLICTS "registry-conflicts" Error {

@@ -1,6 +1,12 @@
 //! Finds the stored version that has the same schema as a client's request, even if the texts differ.
 //!
 //! Another registry may have printed the stored text, so both are parsed and printed here before they are compared.
+//!
+//! * JSON with reordered keys registers as a new schema, unless `normalize` is set or the stored text has sorted keys,
+//!   as Karapace writes them. A lookup finds any key order, also without the schema's metadata and rules.
+//! * A Protobuf map equals a repeated key-value message, unless that shifts the position of a nested message.
+//! * Numbers in a JSON Schema are compared by value. Moving a type into a referenced schema makes a different schema.
+//! * The search is bounded. If it misses the duplicate, the schema gets a second id.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -2,6 +2,10 @@
 //!
 //! The usual GUID is a hash of the text, the contract, and the subjects and numbers of the references. It does not
 //! cover the schema's type, or the content of the referenced versions. A *meaning* is a digest that covers both.
+//!
+//! If another schema uses, or may have used, a new schema's hash, the new schema gets a different GUID. All contexts
+//! count, with their deleted and lost schemas. If the GUID of one of those is unknown, no new schema with references gets
+//! its hash. A stored or imported GUID never changes, because records contain it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,8 @@
 //! Ids that have no version any more, and must not name another schema: deleted ones, and lost ones.
+//!
+//! A permanent deletion first writes the record that reserves the id. A new id is higher than all used and reserved ids,
+//! and an import may use a reserved id only for the same schema. The topic of another registry lacks these records, so
+//! each write adds some of them.
 
 use std::collections::BTreeMap;
 
