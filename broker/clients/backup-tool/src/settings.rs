@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_backup::manifest::Manifest;
-use milena_backup::settings::{Entity, Quota, Users};
+use milena_backup::manifest::{Entity, Manifest, Quota, Users};
 use milena_client::{Client, Outcome, ResponseError, quotas, scram};
 
 use crate::acls;

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use crate::chunk::{Chunk, Extent};
 use crate::index::IndexRef;
 use crate::partition::{Cleanup, Partition};
-use crate::settings::{Quota, Users};
 
 /// Kafka's default for `delete.retention.ms`.
 const TOMBSTONE_RETENTION_MS: i64 = 86_400_000;
@@ -73,6 +72,21 @@ pub struct Acl {
     pub host: String,
     pub operation: i8,
     pub permission_type: i8,
+}
+
+/// Names by entity type, such as `user`. `None` stands for the default entity.
+pub type Entity = BTreeMap<String, Option<String>>;
+
+/// The iteration count of each credential, by user and by Kafka's code of the mechanism.
+pub type Users = BTreeMap<String, BTreeMap<i8, i32>>;
+
+/// One client quota.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Quota {
+    pub entity: Entity,
+    pub key: String,
+    /// A floating-point number. It is text, because JSON has no infinity.
+    pub value: String,
 }
 
 /// Offsets that are in no point.

@@ -9,22 +9,7 @@ pub mod offsets;
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-
-/// Names by entity type, such as `user`. `None` stands for the default entity.
-pub type Entity = BTreeMap<String, Option<String>>;
-
-/// The iteration count of each credential, by user and by Kafka's code of the mechanism.
-pub type Users = BTreeMap<String, BTreeMap<i8, i32>>;
-
-/// One client quota.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Quota {
-    pub entity: Entity,
-    pub key: String,
-    /// A floating-point number. It is text, because JSON has no infinity.
-    pub value: String,
-}
+use crate::manifest::{Quota, Users};
 
 /// What a restore does to the quotas of a cluster.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -62,7 +47,7 @@ pub fn missing_users(saved: &Users, present: &Users) -> Users {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::Manifest;
+    use crate::manifest::{Entity, Manifest};
 
     fn quota(user: Option<&str>, key: &str, value: &str) -> Quota {
         let entity = Entity::from([("user".to_owned(), user.map(str::to_owned))]);

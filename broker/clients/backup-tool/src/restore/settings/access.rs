@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use milena_backup::manifest::{Acl, Manifest};
+use milena_backup::manifest::{Acl, Manifest, Quota, Users};
 use milena_backup::settings::acls::{GROUP, Scope, TOPIC};
-use milena_backup::settings::{Quota, QuotaChanges, Users, missing_users};
+use milena_backup::settings::{QuotaChanges, missing_users};
 use milena_client::{Client, Outcome, ResponseError, quotas};
 use milena_utils::text::counted;
 
