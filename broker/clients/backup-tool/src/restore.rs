@@ -52,6 +52,10 @@ impl Options {
         plan.show();
         if options.dry_run {
             plan.left_out.iter().for_each(say);
+            if !plan.applications.is_empty() {
+                say("After the restore:");
+            }
+            plan.applications.iter().for_each(say);
             say("This was a dry run. Nothing was changed.");
             return Ok(());
         }

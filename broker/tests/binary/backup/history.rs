@@ -8,14 +8,9 @@ use milena_backup::object::{Kind, Name, seal, unseal};
 use milena_test_nodes::run_line;
 use serde_json::{Value, json};
 
-use super::Site;
+use super::{Site, advised};
 
 const DAY_MS: i64 = 86_400_000;
-
-/// The commands that an output advises.
-fn advised(output: &str) -> Vec<&str> {
-    output.lines().filter(|line| line.starts_with("  milena ")).collect()
-}
 
 /// Runs the first advised command, and returns its output.
 #[track_caller]
@@ -132,6 +127,21 @@ fn a_loss_over_two_points_is_restored_whole_and_with_the_earlier_retention() {
     // Without an earlier point, there is nothing to choose.
     site.backup("prune --keep 0s");
     assert!(site.backup("restore --topics t --as empty").contains("no longer has a point"));
+}
+
+/// A prune keeps the last point that has topics, and removes the one that records their deletion.
+#[test]
+fn a_deleted_topic_is_found_before_pruned_points() {
+    let site = Site::with_topic();
+    site.backup("run");
+    site.nodes.run("topics --delete --topic t");
+    site.backup("run");
+    site.backup("run");
+    site.backup("prune --keep 0s");
+    assert_eq!(points(&site).len(), 2);
+
+    follow_first(&site.refuses("restore --topics t", "the last point that has it"));
+    assert_eq!(site.consume("t", 2), "0=a 1=b ");
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! The schemas, the DENY ACLs and the Streams applications of a restore, and its advice for topics that exist.
 
-use milena_test_nodes::{run_line, until};
+use milena_test_nodes::until;
 
+use super::history::follow_first as follow;
 use super::{Site, advised};
 use crate::schema_registry::Http;
 use crate::support::lone_node;
@@ -33,14 +34,6 @@ fn id(registry: &Http, subject: &str) -> i64 {
     let (status, body) = registry.register(subject);
     assert_eq!(status, 200, "{body}");
     body["id"].as_i64().unwrap()
-}
-
-/// Runs an advised command, and returns its output.
-#[track_caller]
-fn follow(line: &str) -> String {
-    let ran = run_line(line);
-    assert_eq!(ran.code, Some(0), "{line}: {ran:?}");
-    ran.stdout
 }
 
 fn topics(site: &Site) -> String {
@@ -136,6 +129,28 @@ fn no_topic_opens_before_its_saved_denial_exists() {
 }
 
 #[test]
+fn the_advice_for_one_topic_brings_back_no_acl_of_another() {
+    let (site, _) = with_registry(None, AUTHORIZER);
+    for topic in ["t", "u"] {
+        site.nodes.run(&format!("topics --create --topic {topic}"));
+    }
+    site.nodes.run("acls --add --allow-principal User:* --operation All --topic t --topic u");
+    site.nodes.run("acls --add --deny-principal User:eve --operation Read --topic t");
+    site.backup("run");
+    assert!(site.backup("restore --topics u --as copy --dry-run").contains("this cluster has none for copy."));
+
+    site.nodes.run("acls --remove --force --topic t --topic u");
+    site.nodes.run("topics --delete --topic t");
+    let refusal = site.refuses("restore --topics t", "lacks saved DENY ACLs for t");
+    let [acls, restore] = advised(&refusal)[..] else { panic!("{refusal}") };
+    follow(&format!("{acls} --yes"));
+    follow(restore);
+    assert_eq!(topics(&site), "t u ");
+    assert!(site.nodes.run("acls --list --topic t").contains("User:eve"));
+    assert!(!site.nodes.run("acls --list --topic u").contains("User:*"));
+}
+
+#[test]
 fn each_command_for_a_topic_that_exists_works() {
     let site = Site::with_topic();
     for topic in ["a.b", "axb"] {
@@ -176,7 +191,9 @@ fn a_restore_leads_to_all_state_of_a_streams_application() {
     assert!(!site.backup("restore --topics t --as copy").contains("state"));
 
     site.nodes.run("topics --delete --topic t");
+    let planned = site.backup("restore --topics t --dry-run");
     let restored = site.backup("restore --topics t");
+    assert_eq!(advised(&planned), advised(&restored));
     let last = restored.lines().last().unwrap();
     assert!(last.contains("delete their local state on every instance: my-app."), "{restored}");
     assert!(restored.contains("An output topic that is not restored keeps the results"), "{restored}");

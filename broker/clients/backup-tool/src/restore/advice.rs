@@ -67,7 +67,8 @@ pub(super) fn streams(options: &Options, manifest: &Manifest, restored: &BTreeSe
 /// The commands that bring the other parts of an application to the point.
 fn set_back(options: &Options, application: &Application) -> Vec<String> {
     let Application { id, other_topics, other_inputs } = application;
-    let plain = options.for_whole_cluster(&[]);
+    // A dry run must not follow a real deletion.
+    let plain = Options { dry_run: false, ..options.for_whole_cluster(&[]) };
     let mut lines = Vec::new();
     if !other_topics.is_empty() {
         lines.push(format!(

@@ -6,8 +6,8 @@ use milena_backup::settings::acls::TOPIC;
 use milena_client::restore::State;
 use milena_client::{Client, ResponseError};
 
-use super::Options;
 use super::plan::PlannedTopic;
+use super::{Options, Part};
 use crate::acls;
 use crate::error::Error;
 use crate::output::some;
@@ -15,7 +15,8 @@ use crate::output::some;
 /// The principal, the host and the operation of a DENY.
 type Denial<'a> = (&'a str, &'a str, i8);
 
-/// Refuses a restore if the cluster lacks a saved DENY for a topic. Returns a warning if its ACLs are unknown.
+/// Refuses a restore if the cluster lacks a saved DENY for a topic. Returns a warning if its ACLs are unknown, or if a
+/// topic had ACLs and will have none.
 pub(super) async fn check(
     options: &Options,
     point: Name,
@@ -27,40 +28,67 @@ pub(super) async fn check(
         return Ok(None);
     }
     let saved = manifest.acls.as_deref().unwrap_or_default();
+    let closed = topics.iter().filter(|topic| topic.status.state != State::Finished);
+    let protected: Vec<&PlannedTopic> = closed.filter(|topic| has_acl(saved, &topic.saved_name)).collect();
+    if protected.is_empty() {
+        return Ok(None);
+    }
+
     let lacking = |present: &[Acl]| {
-        let closed = topics.iter().filter(|topic| topic.status.state != State::Finished);
-        let lacking = closed.filter(|topic| lacks_denial(saved, &topic.saved_name, present, &topic.new.name));
+        let lacking = protected.iter().filter(|topic| lacks_denial(saved, &topic.saved_name, present, &topic.new.name));
         some(lacking.map(|topic| &topic.new.name))
     };
     let denied = lacking(&[]);
-    if denied.is_empty() {
-        return Ok(None);
-    }
-
-    let warning = |cause| Ok(Some(format!("Warning: the point has DENY ACLs for {denied}, {cause}.")));
-    let names = match acls::describe(client).await {
-        Ok(present) => lacking(&present),
-        Err(error) if acls::is_disabled(&error) => return warning("but this cluster has no authorizer"),
+    let warning =
+        |cause: &str| (!denied.is_empty()).then(|| format!("Warning: the point has DENY ACLs for {denied}, {cause}."));
+    let present = match acls::describe(client).await {
+        Ok(present) => present,
+        Err(error) if acls::is_disabled(&error) => return Ok(warning("but this cluster has no authorizer")),
         Err(error) if error.is(ResponseError::ClusterAuthorizationFailed) => {
-            return warning("and you may not check whether this cluster has them");
+            return Ok(warning("and you may not check whether this cluster has them"));
         }
         Err(error) => return Err(error.into()),
     };
-    if names.is_empty() {
-        return Ok(None);
+    let names = lacking(&present);
+    if !names.is_empty() {
+        return Err(refusal(&options.at_point(point), &names, topics));
     }
 
+    let open = some(protected.iter().map(|topic| &topic.new.name).filter(|name| !has_acl(&present, name)));
+    Ok((!open.is_empty()).then(|| {
+        format!(
+            "Warning: the saved topics had ACLs, but this cluster has none for {open}. With \
+             allow.everyone.if.no.acl.found=true, every user gets access."
+        )
+    }))
+}
+
+/// `options` name the point.
+fn refusal(options: &Options, names: &str, topics: &[PlannedTopic]) -> Error {
     let error = Error::refused(format_args!(
         "The cluster lacks saved DENY ACLs for {names}, so denied users might get access. Nothing was changed. If that \
          is intended, add --no-acls."
     ));
     if options.new_name.is_some() {
-        return Err(error.and("Otherwise add these ACLs for the new name first, with milena acls."));
+        return error.and("Otherwise add these ACLs for the new name first, with milena acls.");
     }
-    let with_acls = Options { acls: true, ..options.at_point(point) };
-    Err(error
-        .line("To create all saved ACLs that the cluster lacks, before the topics open, run:")
-        .line(with_acls.command()))
+    if options.topics.is_empty() {
+        return error
+            .line("To create all saved ACLs that the cluster lacks, before the topics open, run:")
+            .line(Options { acls: true, ..options.clone() }.command());
+    }
+
+    // `--acls` would also bring back the revoked ACLs of all other resources.
+    let mut first = options.with_only(&[Part::Acls]);
+    first.topics.extend(topics.iter().filter(|topic| topic.has_schemas).map(|topic| topic.saved_name.clone()));
+    error
+        .line("To restore the ACLs of these topics, and then the topics, run:")
+        .line(first.command())
+        .line(options.command())
+}
+
+fn has_acl(acls: &[Acl], topic: &str) -> bool {
+    acls.iter().any(|acl| acl.applies_to(TOPIC, topic))
 }
 
 /// Whether a saved DENY for a topic has no equal among the `present` ACLs for its `new_name`.

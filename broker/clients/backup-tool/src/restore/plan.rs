@@ -91,9 +91,10 @@ impl Plan {
             wanted.push(Wanted { saved_name, name: &selection.topics[saved_name], replay, has_schemas: false });
         }
         if wanted.is_empty() && added_schemas.is_none() && !options.acls && !options.quotas {
-            return Err(Error::refused(
+            let error = Error::refused(
                 "The selection has no topic to restore. Select others with --topics, or an earlier point with --at.",
-            ));
+            );
+            return Err(notes.into_iter().fold(error, Error::line));
         }
 
         let topics = Box::pin(plan_topics(pinned, name, manifest, wanted, client)).await?;

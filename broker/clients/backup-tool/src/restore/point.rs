@@ -284,9 +284,11 @@ impl Chosen<'_> {
 async fn newest_with(reader: &mut Reader, listed: &Points<'_>) -> Result<Option<usize>, Error> {
     let mut progress = Progress::new();
     let mut seen = BTreeSet::new();
-    for (index, (_, point)) in listed.iter().enumerate().rev() {
-        // The next point lacks the topic. If this one had it, the next one would record that.
-        let changes = listed.get(index + 1).and_then(|(_, next)| next.changes.as_ref());
+    for (index, (name, point)) in listed.iter().enumerate().rev() {
+        // The next point lacks the topic. If this one had it, the next one would record that, unless a prune has
+        // removed points between them.
+        let next = listed.get(index + 1).filter(|(_, next)| next.parent == Some(*name));
+        let changes = next.and_then(|(_, next)| next.changes.as_ref());
         let is_unchanged = |changes: &Changes| !changes.keys().any(|topic| reader.wanted.includes(topic));
         if changes.is_some_and(is_unchanged) || !seen.insert(point.manifest.name) {
             continue;
