@@ -61,6 +61,11 @@ fn enlarge(disk: &SmallDisk) {
     assert_eq!(run(Command::new("mount").args(["-o", "remount,size=128m"]).arg(&disk.0)).code, Some(0));
 }
 
+fn until_waiting(restore: &mut Process, reason: &str) {
+    let waits = |restore: &Process| restore.stderr().contains(reason).then_some(());
+    restore.try_until(reason, PATIENCE, Duration::from_millis(100), waits).unwrap();
+}
+
 /// The sum of the end offsets.
 fn records_in(nodes: &Nodes, topic: &str) -> usize {
     let offsets = nodes.run(&format!("get-offsets --topic {topic}"));
@@ -101,7 +106,7 @@ fn a_tiered_topic_that_is_larger_than_the_disks_is_restored_beside_a_producer() 
 
 #[test]
 #[ignore = "needs root"]
-fn a_plan_that_cannot_fit_is_refused_until_the_disk_is_larger() {
+fn a_plan_that_cannot_fit_is_refused_or_waits_until_the_disk_is_larger() {
     let source = Source::save("--partitions 4", 700);
     let mut target = Nodes::new(1, Voters::Fixed);
     let disks = start_on_small_disks(&mut target);
@@ -110,10 +115,16 @@ fn a_plan_that_cannot_fit_is_refused_until_the_disk_is_larger() {
     assert!(ran.code == Some(1) && ran.stderr.contains("does not fit on broker 1"), "{ran:?}");
     assert_eq!(target.run("topics --list --exclude-internal").trim(), "");
 
+    assert!(ran.stderr.contains("add --no-space-check"), "{ran:?}");
+    let mut forced = Process::spawn("the restore", &mut source.backup("restore --no-space-check", &target.bootstrap()));
+    until_waiting(&mut forced, "A disk of broker 1 is nearly full");
+    forced.try_kill().unwrap();
+
     enlarge(&disks[0]);
     let ran = run(&mut source.backup("restore", &target.bootstrap()));
     assert_eq!(ran.code, Some(0), "{ran:?}");
     assert_eq!(records_in(&target, "orders"), 700);
+    assert_no_errors(&target);
 }
 
 #[test]
@@ -138,8 +149,7 @@ fn without_the_permission_to_describe_disks_a_restore_waits_for_the_leader_and_t
     let restore_until = |reason: &str| {
         let mut command = source.backup("restore --replication-factor 2", &bootstrap);
         let mut restore = Process::spawn("the restore", command.arg("--command-config").arg(&login));
-        let waits = |restore: &Process| restore.stderr().contains(reason).then_some(());
-        restore.try_until(reason, PATIENCE, Duration::from_millis(100), waits).unwrap();
+        until_waiting(&mut restore, reason);
         restore
     };
     let mut first = restore_until("is nearly full");

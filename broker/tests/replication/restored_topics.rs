@@ -402,7 +402,10 @@ fn a_tiered_topic_leaves_the_disk_during_its_restore_which_waits_for_the_uploads
 
     // These segments cannot be uploaded before the marker arrives, so they must not delay it.
     tool.wait_max = Duration::ZERO;
-    tool.append(0, 0, &[in_transaction(1, 0..1), large(1), large(2), large(3), large(4)]).unwrap();
+    tool.append(0, 0, &[in_transaction(1, 0..1)]).unwrap();
+    for offset in 1..5 {
+        tool.append(0, offset, &[large(offset)]).unwrap();
+    }
     tool.append(0, 5, &[marker(1, TransactionResult::Commit, 5)]).unwrap();
     tool.wait_max = PATIENCE;
     tool.append(0, 6, &[large(6)]).unwrap();

@@ -61,7 +61,7 @@ impl Options {
         }
 
         let topics = counted(plan.topics.iter().filter(|topic| topic.status.state != State::Finished).count(), "topic");
-        if let Err(error) = Box::pin(execute(&mut plan, repository, client)).await {
+        if let Err(error) = Box::pin(execute(options, &mut plan, repository, client)).await {
             let advice = "No client can use an unfinished topic. To give up or to choose another point, delete the \
                 unfinished topics. When the cause is removed, this command continues:";
             return Err(error.and(advice).line(options.at_point(plan.name).command()));
@@ -78,7 +78,12 @@ fn show_point(name: Name, point: &Point) {
     say(format_args!("The point {name} of {}: {}.", time(point.time_ms), state(point)));
 }
 
-async fn execute(plan: &mut Plan, repository: &Repository, client: &mut Client) -> Result<(), Error> {
+async fn execute(
+    options: &Options,
+    plan: &mut Plan,
+    repository: &Repository,
+    client: &mut Client,
+) -> Result<(), Error> {
     // Every broker applies the metadata in order, so it has the ACLs before it has a topic.
     Box::pin(plan.settings.create_acls(client)).await?;
     if let Some(addition) = &plan.added_schemas {
@@ -86,6 +91,8 @@ async fn execute(plan: &mut Plan, repository: &Repository, client: &mut Client) 
     }
     Box::pin(copy::create(&mut plan.topics, client)).await?;
     Box::pin(plan.settings.commit_offsets(client)).await?;
+    // The plan did not know which disks the new replicas would get.
+    Box::pin(space::check(options, &plan.topics, client)).await?;
     Box::pin(copy::fill(&mut plan.topics, repository, client)).await?;
     // An earlier quota would throttle the restore.
     Box::pin(plan.settings.set_quotas(client)).await?;

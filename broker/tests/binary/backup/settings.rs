@@ -68,7 +68,7 @@ fn a_wrong_offset_reset_is_undone_after_a_confirmation() {
 
     let restore = "restore --only groups --exclude-groups ex.*";
     assert!(site.backup(&format!("{restore} --dry-run --yes")).contains("t-0: 0 -> 1"));
-    site.refuses(restore, "no terminal");
+    assert!(site.refuses(restore, "no terminal").contains("choose an earlier one with --at"));
     assert_eq!(committed(&site, "g", "t"), Some((0, 0)));
 
     site.refuses(&format!("{restore} --yes"), "active. The group has members");
@@ -154,6 +154,7 @@ fn one_command_sets_all_suspended_retentions_back() {
     site.nodes.run("topics --delete --topic t|u");
     let output = site.backup("restore");
     assert_eq!(output.lines().filter(|line| line.contains("--only retention")).count(), 1, "{output}");
+    assert!(output.contains("u gets retention.bytes=-1 instead of 1,"), "{output}");
 
     // The newest point now has the retentions that are off.
     site.backup("run");

@@ -14,7 +14,6 @@ use milena_mirror::restore::{DELAYED, TOPICS_MAX};
 use milena_utils::text::size;
 
 use super::plan::PlannedTopic;
-use super::space;
 use crate::error::Error;
 use crate::output::{Progress, offsets_in, warn};
 use crate::repository::Repository;
@@ -54,9 +53,6 @@ pub(super) async fn fill(
     repository: &Repository,
     client: &mut Client,
 ) -> Result<(), Error> {
-    // The plan did not know which disks the new replicas would get.
-    space::check(topics, client).await?;
-
     let mut topics: Vec<_> = topics.iter_mut().filter(|topic| topic.status.state == State::Restoring).collect();
     let targets: Vec<Target> = topics.iter().map(|topic| topic.target()).collect();
     let positions = restore::positions(client, &targets).await?;

@@ -18,7 +18,7 @@ use milena_utils::text::counted;
 
 use super::plan::PlannedTopic;
 use super::settings::names::{saved_groups, select, selecting};
-use super::settings::requests::{each, reason};
+use super::settings::requests::{each, is_refusal, reason};
 use super::{Options, Part};
 use crate::error::Error;
 use crate::output::{say, some};
@@ -124,8 +124,9 @@ impl Groups {
     /// Commits the offsets, and returns the groups that have failed because they have members.
     pub(super) async fn commit(&mut self, client: &Client) -> Result<Vec<String>, Error> {
         let all: Vec<(String, Offsets)> = std::mem::take(&mut self.offsets).into_iter().collect();
-        let call =
-            async |client: &mut Client, (group, offsets): &(String, Offsets)| commit(client, group, offsets).await;
+        let call = async |client: &mut Client, (group, offsets): &(String, Offsets)| {
+            commit(client, group, offsets).await.map_err(|error| naming(group, error))
+        };
         let outcomes = each(client, "Committed groups", &all, call).await?;
 
         let mut active = Vec::new();
@@ -215,7 +216,8 @@ pub(super) async fn committed(
     groups: &BTreeMap<String, Offsets>,
 ) -> Result<Vec<Outcome<Offsets>>, Error> {
     let ids: Vec<String> = groups.keys().cloned().collect();
-    let call = async |client: &mut Client, group: &String| fetch(client, group).await;
+    let call =
+        async |client: &mut Client, group: &String| fetch(client, group).await.map_err(|error| naming(group, error));
     Box::pin(each(client, "Checked groups", &ids, call)).await
 }
 
@@ -281,6 +283,17 @@ async fn commit_once(client: &mut Client, group: &str, commits: &Commits) -> Out
         return Ok(Metadata::Kept);
     }
     groups::commit(client, group, &too_large).await.map(|()| Metadata::Dropped)
+}
+
+/// An error that ends the command must name its group. Refusals stay equal, so that groups can share a line.
+fn naming(group: &str, mut error: milena_client::Error) -> milena_client::Error {
+    if !is_refusal(&error) {
+        error.message = format!(
+            "The offsets of the group {group:.200} cannot be restored: {}. --exclude-groups skips a group.",
+            reason(&error)
+        );
+    }
+    error
 }
 
 fn has_members(error: &milena_client::Error) -> bool {

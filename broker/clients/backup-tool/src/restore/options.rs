@@ -61,6 +61,9 @@ pub(crate) struct Options {
     /// Restore a topic without its schema validation if the cluster cannot validate it
     #[arg(long)]
     pub(super) allow_unvalidated: bool,
+    /// Go on although the plan does not fit on the disks; the brokers still pause the restore before a disk is full
+    #[arg(long)]
+    pub(super) no_space_check: bool,
     /// By default the saved one, or the number of running brokers if that is smaller
     #[arg(long, value_name = "count", value_parser = clap::value_parser!(i16).range(1..))]
     pub(super) replication_factor: Option<i16>,
@@ -116,6 +119,7 @@ impl Options {
             ("--no-schemas", self.no_schemas),
             ("--allow-schema-conflicts", self.allow_schema_conflicts),
             ("--allow-unvalidated", self.allow_unvalidated),
+            ("--no-space-check", self.no_space_check),
             ("--yes", self.yes),
             ("--dry-run", self.dry_run),
         ];
@@ -139,6 +143,7 @@ impl Options {
             no_schemas: false,
             allow_schema_conflicts: false,
             allow_unvalidated: false,
+            no_space_check: false,
             replication_factor: None,
             ..self.clone()
         }

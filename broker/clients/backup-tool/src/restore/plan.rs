@@ -109,7 +109,7 @@ impl Plan {
 
         notes.extend(topics.iter().flat_map(PlannedTopic::notes));
         notes.extend(denials::check(options, name, manifest, &topics, client).await?);
-        notes.extend(Box::pin(space::check(&topics, client)).await?);
+        notes.extend(Box::pin(space::check(options, &topics, client)).await?);
         let restored: BTreeSet<&str> = topics.iter().map(|topic| topic.saved_name.as_str()).collect();
         let (left_out, applications) =
             (advice::left_out(pinned, manifest), advice::streams(pinned, manifest, &restored)?);
@@ -259,7 +259,10 @@ impl PlannedTopic {
             let list = some(pinned.into_iter().map(|(key, value)| format!("{key}={value}")));
             notes.push(format!("{name} gets {list}, because the source had other defaults than this cluster."));
         }
-        notes.extend(self.suspended.keys().map(|key| format!("{name} gets {key}=-1, to keep the restored records.")));
+        for (key, saved) in &self.suspended {
+            let saved = saved.as_deref().unwrap_or("the default");
+            notes.push(format!("{name} gets {key}=-1 instead of {saved}, to keep the restored records."));
+        }
         let refused = self.status.refused_configs.iter();
         notes.extend(refused.map(|(key, reason)| format!("Warning: {name} does not get its config {key}: {reason}")));
         notes

@@ -34,9 +34,6 @@ impl Selection {
         }
 
         let mut names = matching(options, manifest)?;
-        if options.new_name.is_some() && names.len() > 1 {
-            return Err(Error::refused(format_args!("--as needs one topic, but --topics selects {}.", some(&names))));
-        }
         let is_copied = options.new_name.is_some() && names.contains(saved);
         let is_excluded = options.no_schemas || options.exclude_topics.contains(saved);
         let mut schemas = None;
@@ -64,6 +61,9 @@ pub(super) fn matching(options: &Options, manifest: &Manifest) -> Result<BTreeSe
     }
     for name in matches(&options.exclude_topics, manifest)?.into_iter().flatten() {
         selected.remove(name);
+    }
+    if options.new_name.is_some() && selected.len() > 1 {
+        return Err(Error::refused(format_args!("--as needs one topic, but --topics selects {}.", some(&selected))));
     }
     Ok(selected.into_iter().cloned().collect())
 }

@@ -105,7 +105,8 @@ impl Settings {
         if self.suspended > 0 {
             say(format_args!(
                 "The saved retention would delete restored records, so it is off in {}. When these records are no \
-                 longer needed, set it again:",
+                 longer needed, set it again. The plan has the values. Until a prune removes this point, this command \
+                 sets them:",
                 counted(self.suspended, "topic")
             ));
             let options = self.options.with_only(&[Part::Retention]);

@@ -6,18 +6,25 @@ use milena_mirror::restore::space::{Demand, Placement, Shortage, check_plan, loc
 use milena_protocol::TopicIdPartition;
 use milena_utils::text::size;
 
+use super::Options;
 use super::plan::PlannedTopic;
 use crate::error::Error;
 use crate::output::{now, some};
 
 /// Returns a note if the brokers do not describe their disks. Call it before the replays resume.
-pub(super) async fn check(topics: &[PlannedTopic], client: &mut Client) -> Result<Option<String>, Error> {
+pub(super) async fn check(
+    options: &Options,
+    topics: &[PlannedTopic],
+    client: &mut Client,
+) -> Result<Option<String>, Error> {
     let demands: Vec<Demand> = topics.iter().flat_map(demands).collect();
-    if demands.is_empty() {
+    if demands.is_empty() || options.no_space_check {
         return Ok(None);
     }
     match restore::disks(client).await {
         Ok(brokers) => check_plan(&demands, &brokers).map(|()| None).map_err(refusal),
+        // That broker would refuse the records, after the topics are created.
+        Err(error) if error.is_unsupported_version() => Err(error.into()),
         Err(error) => Ok(Some(format!(
             "The free disk space is unknown: {}. The brokers will pause the restore before a disk is full.",
             error.message.trim_end_matches('.')
@@ -52,7 +59,8 @@ fn refusal(Shortage { mut brokers, needed_bytes, free_bytes }: Shortage) -> Erro
     Error::refused(format_args!(
         "The restore does not fit on {noun} {}: it needs {} there, and can use {}. It leaves a reserve on each disk for \
          producers. Free or add disk space, or restore fewer topics or replicas. A deleted topic frees its space after \
-         file.delete.delay.ms, by default one minute.",
+         file.delete.delay.ms, by default one minute. If the file system compresses, or the disks will grow in time, add \
+         --no-space-check.",
         some(&brokers),
         size(needed_bytes),
         size(free_bytes)

@@ -200,7 +200,7 @@ async fn read_logs(
                 }
             }
             (Err(error), _) | (_, Err(error)) => {
-                *topic = Err(format!("{partition} cannot be read: {}", reason(&error)))
+                *topic = Err(format!("{partition} cannot be read: {}", reason(&error)));
             }
         }
     }

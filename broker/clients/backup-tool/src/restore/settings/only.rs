@@ -11,7 +11,7 @@ use super::configs::Configs;
 use super::offsets::Resets;
 use super::{conclude, for_advice};
 use crate::error::Error;
-use crate::output::{say, some};
+use crate::output::say;
 use crate::restore::{Options, Part, select};
 
 #[derive(Debug, Default)]
@@ -29,9 +29,13 @@ pub(in crate::restore) async fn restore_only(
     manifest: &Manifest,
     client: &mut Client,
 ) -> Result<(), Error> {
+    let is_newest = options.at.is_none() && options.point.is_none();
     let options = &options.at_point(point);
     let mut plan = Box::pin(Plan::new(options, point, manifest, client)).await?;
     plan.show();
+    if is_newest {
+        say("This is the newest point. If it was made after the accident, choose an earlier one with --at.");
+    }
     if options.dry_run {
         say("This was a dry run. Nothing was changed.");
         return Ok(());
@@ -59,12 +63,6 @@ impl Plan {
             let topics = select::matching(options, manifest)?;
             if topics.is_empty() {
                 return Err(Error::refused("The point has no selected topic. Nothing was changed."));
-            }
-            if options.new_name.is_some() && topics.len() > 1 {
-                return Err(Error::refused(format_args!(
-                    "--as needs one topic, but --topics selects {}.",
-                    some(&topics)
-                )));
             }
             if has(Part::Groups) {
                 plan.offsets = Box::pin(Resets::plan(options, point, manifest, &topics, client)).await?;

@@ -34,7 +34,7 @@ pub(in crate::restore) async fn each<T, R>(
         let mut outcomes = Vec::new();
         for item in part {
             match Box::pin(call(&mut client, item)).await {
-                Err(error) if error.is_retriable || error.code.is_none() => return Err(Error::from(error)),
+                Err(error) if !is_refusal(&error) => return Err(Error::from(error)),
                 outcome => outcomes.push(outcome),
             }
             count.set(count.get() + 1);
@@ -43,6 +43,11 @@ pub(in crate::restore) async fn each<T, R>(
         Ok(outcomes)
     });
     Ok(try_join_all(parts).await?.into_iter().flatten().collect())
+}
+
+/// Whether a broker has refused one item for good.
+pub(in crate::restore) fn is_refusal(error: &milena_client::Error) -> bool {
+    error.code.is_some() && !error.is_retriable
 }
 
 /// Whether a finished restore has created the topic `name` from this saved topic of this point.
