@@ -18,6 +18,7 @@ use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::chunk::Extent;
+pub use comparison::doubt_indirect_proofs;
 use comparison::{Fingerprint, Step};
 
 /// A partition that fails for this long is left out of the point.
@@ -106,6 +107,10 @@ struct Attempt {
     /// Whether a request has failed in this round.
     has_failed: bool,
     lacks_topic_id: bool,
+    /// Whether a comparison has found the last saved batch compacted or removed.
+    has_indirect_proof: bool,
+    /// Whether the source's log has become shorter, or has another batch in place of the last saved one.
+    has_other_history: bool,
 }
 
 /// The topic configs that say which records compaction may remove.
@@ -194,6 +199,7 @@ impl Partition {
         let age_ms = read_ms.saturating_sub(chain.began_ms);
 
         if end < chain.end {
+            self.attempt.has_other_history = true;
             self.doubt("its log has become shorter");
         } else if is_inherited && chain.is_late && age_ms > LATE_CHAIN_MS {
             self.doubt("its last copy may lack tombstones");

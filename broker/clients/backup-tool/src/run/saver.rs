@@ -14,7 +14,7 @@ use milena_backup::atomic::{Attempts, Cut, Hold, Verdict, obstacle};
 use milena_backup::catalog::Point;
 use milena_backup::manifest::Manifest;
 use milena_backup::object::Name;
-use milena_backup::partition::Partition;
+use milena_backup::partition::{Partition, doubt_indirect_proofs};
 use milena_client::Client;
 use milena_client::hold::{self, NotHeld};
 use milena_protocol::LeaderEpoch;
@@ -293,6 +293,7 @@ impl<'a> Saver<'a> {
     /// Fetches until every partition is complete or waits, or a checkpoint is due.
     async fn catch_up(&mut self, layout: &Layout, tries: &mut Tries) -> Result<(), Error> {
         while fetch_once(&mut self.brokers, layout, &mut self.manifest, &mut self.writer).await? {
+            doubt_indirect_proofs(&mut self.manifest);
             let lag = self.manifest.partitions().fold(0_i64, |sum, (_, _, it)| sum.saturating_add(it.lag()));
             if lag > 0 {
                 tries.progress.show(|| format!("Fetched {}; {lag} offsets are left.", size(self.writer.bytes)));

@@ -8,15 +8,20 @@
 //!    its later epochs a second time. Epoch 0 needs no such batch, because every start of a leader begins a higher one.
 //!
 //! Milena's cleaner keeps the header of each epoch's first batch, and Kafka's does not. Without a proof, the chain ends.
+//!
+//! A compacted batch is known only by its offsets, its epoch and its timestamp. In a cluster that was set back, Kafka
+//! Streams writes such a batch again. So these proofs do not count if another partition shows a different history.
 
 use milena_mirror::copy::batches::Batch;
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{Chain, Partition};
+use crate::manifest::Manifest;
 
 const CHANGED: &str = "its last saved batch has changed in the source";
 const UNPROVEN: &str = "the source has removed its last saved batch, and cannot prove that it has the same history";
+const SET_BACK: &str = "its last saved batch is compacted, and the source has lost records of another partition";
 
 /// What a comparison needs next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +43,19 @@ pub(super) struct Fingerprint {
     end: Offset,
     #[serde(default)]
     max_timestamp: Timestamp,
+}
+
+/// Ends the chains whose last batch was compacted, if the source has another history in any partition. Call it after
+/// each fetch.
+pub fn doubt_indirect_proofs(manifest: &mut Manifest) {
+    if manifest.partitions().any(|(_, _, partition)| partition.attempt.has_other_history) {
+        for partition in manifest.partitions_mut() {
+            let attempt = &partition.attempt;
+            if attempt.has_indirect_proof && attempt.new_chains == 0 && attempt.doubt.is_none() {
+                partition.doubt(SET_BACK);
+            }
+        }
+    }
 }
 
 impl Partition {
@@ -86,6 +104,7 @@ impl Partition {
             saved.zip(found).is_some_and(|(saved, batch)| saved.is(batch) || has_topic_id && saved.became(batch))
         };
         let is_gap = found.is_none_or(|batch| batch.header().base_offset > offset);
+        self.attempt.has_indirect_proof |= chain.last.zip(found).is_none_or(|(last, batch)| !last.is(batch));
 
         if self.step(leader_epoch) == Step::FirstOfEpoch {
             if is_there(chain.first_of_epoch()) {
@@ -96,6 +115,7 @@ impl Partition {
         } else if is_there(chain.last) {
             return true;
         } else if !is_gap {
+            self.attempt.has_other_history = true;
             self.doubt(CHANGED);
         } else if has_topic_id && chain.last.is_some_and(|last| last.leader_epoch >= 0) {
             self.comparison = Some((leader_epoch, Step::EpochEnd));

@@ -10,7 +10,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
 
 use super::*;
 use crate::chunk::Chunk;
-use crate::manifest::Topic;
+use crate::manifest::{Manifest, Topic};
 use crate::object::{Name, ObjectRef, pack, unpack};
 use crate::restore::{Replay, Request};
 
@@ -290,15 +290,16 @@ fn batch(base_offset: Offset, leader_epoch: LeaderEpoch, count: i64, written_ms:
     SourceBatch { offsets: base_offset..base_offset + 2, leader_epoch, records, written_ms, first_cleaned_ms: None }
 }
 
-/// Saves two batches of `epoch` with the offsets 0 to 3 and the timestamp 10. Returns whether a new process continues
-/// that chain, if the source has these batches, and a new one after them.
-fn continues(
+const LEADER_EPOCH: LeaderEpoch = 9;
+
+/// Saves two batches of `epoch` with the offsets 0 to 3 and the timestamp 10. A new process then tries to continue that
+/// chain from a source that has these batches, and a new one after them.
+fn continued(
     epoch: LeaderEpoch,
     has_topic_id: bool,
     mut source: Vec<SourceBatch>,
     epoch_end: Option<(LeaderEpoch, Offset)>,
-) -> bool {
-    const LEADER_EPOCH: LeaderEpoch = 9;
+) -> Partition {
     let World { mut partition, cleanup, .. } = world(0, true);
     partition.on_log_start(0, cleanup, 0, 1);
     partition.on_end(4, 0);
@@ -322,7 +323,7 @@ fn continues(
             partition.on_records(0, LEADER_EPOCH, &bytes, 0).unwrap();
         }
     }
-    partition.is_caught_up(LEADER_EPOCH)
+    partition
 }
 
 #[test]
@@ -347,7 +348,32 @@ fn a_chain_outlives_the_compaction_of_its_last_batch_only_with_a_proof() {
         ("the epoch's first is removed too", 3, true, vec![], Some((3, 4)), false),
         ("the epoch was used again", 3, true, vec![batch(0, 3, 1, 11)], Some((3, 4)), false),
     ] {
-        assert_eq!(continues(epoch, has_topic_id, source, epoch_end), expected, "{case}");
+        assert_eq!(continued(epoch, has_topic_id, source, epoch_end).is_caught_up(LEADER_EPOCH), expected, "{case}");
+    }
+}
+
+/// In a cluster that is set back, a changelog's first batch gets the same offsets, epoch and timestamp again.
+#[test]
+fn a_compacted_batch_proves_nothing_if_another_partition_has_another_history() {
+    let with = |found: SourceBatch| continued(3, true, vec![found], Some((3, 4)));
+    let unchanged = || with(batch(2, 3, 2, 10));
+    let mut shorter = unchanged();
+    shorter.on_end(3, 0);
+    let mut purged = unchanged();
+    purged.on_divergence();
+
+    for (case, other, continues) in [
+        ("unchanged", unchanged(), true),
+        ("purged", purged, true),
+        ("shorter", shorter, false),
+        ("changed", with(batch(2, 3, 2, 11)), false),
+    ] {
+        let partitions = vec![unchanged(), with(batch(2, 3, 1, 10)), with(batch(0, 3, 0, 10)), other];
+        let topics = [("t".to_owned(), Topic { partitions, ..Topic::default() })].into();
+        let mut manifest = Manifest { topics, ..Manifest::default() };
+        doubt_indirect_proofs(&mut manifest);
+        let found: Vec<bool> = manifest.partitions().map(|(_, _, it)| it.is_caught_up(LEADER_EPOCH)).collect();
+        assert_eq!(found[..3], [true, continues, continues], "{case}");
     }
 }
 
