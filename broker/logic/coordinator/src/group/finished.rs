@@ -12,7 +12,7 @@ use crate::shard::{Outcome, RecordContext, Shard as _};
 /// Whether the outcome replaces one group, and its records change nothing else.
 pub(super) fn replaces_its_group(shard: &GroupShard, outcome: &Outcome<GroupShard>) -> bool {
     let [GroupSoft::Put(name, group)] = outcome.soft.as_slice() else { return false };
-    // A classic group is no draft. Its records may be only the tombstones of the empty group that it replaces.
+    // A classic group is no draft.
     let is_draft = !matches!(group, Group::Classic(_)) && !outcome.records.is_empty();
     if !is_draft || outcome.records.iter().any(|record| drafted_group(record) != Some(name)) {
         return false;
@@ -92,7 +92,6 @@ mod tests {
         assert!(divisible.needs_apply(&shard));
     }
 
-    /// JoinGroup writes no record of the classic group if the name has offsets.
     #[test]
     fn the_tombstones_of_a_group_that_becomes_classic_are_applied() {
         let classic = Group::Classic(Arc::new(ClassicGroup::new("group".into(), 0)));

@@ -82,8 +82,12 @@ pub(in crate::group) fn join(
         }
         None => ClassicGroup::new(to_arc(&request.group_id), at.wall),
     };
-    let is_new = !matches!(existing, Some((_, Group::Classic(_))));
-    if is_new && !shard.offsets.contains(&group.group_id) {
+    // Offsets alone make a group in Kafka's replay, unless the tombstones of a group follow them.
+    let lacks_record = match existing {
+        Some((_, group)) => !matches!(group, Group::Classic(_)),
+        None => !shard.offsets.contains(&group.group_id),
+    };
+    if lacks_record {
         group.write(&mut outcome);
     }
 

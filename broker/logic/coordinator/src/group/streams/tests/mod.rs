@@ -286,22 +286,35 @@ fn offsets_survive_the_way_from_a_classic_group_and_back() {
     assert_eq!((summary.protocol, summary.members, summary.offsets.len()), ("classic", 1, 1));
 }
 
+fn visit_as_consumer(groups: &mut Groups, id: &str) {
+    for epoch in [0, -1] {
+        let request = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(GroupId(to_str_bytes("group")))
+            .with_member_id(to_str_bytes(id))
+            .with_member_epoch(epoch)
+            .with_rebalance_timeout_ms(1)
+            .with_subscribed_topic_names(Some(vec![TopicName(to_str_bytes("in"))]))
+            .with_topic_partitions(Some(Vec::new()));
+        groups.call(GroupRequest::ConsumerGroupHeartbeat { client: client("client", 1), request });
+        assert_eq!(groups.shard.groups["group"].type_name(), "consumer");
+    }
+}
+
+/// The log ended with the tombstones of the consumer group until the first rebalance. Kafka then showed no offsets.
+#[test]
+fn a_group_that_becomes_classic_has_a_record_before_its_first_rebalance() {
+    let mut groups = ready();
+    commit(&mut groups, "", -1, 0);
+    visit_as_consumer(&mut groups, "first");
+    groups.submit(Member::new("group", &["in"]).join());
+
+    groups.compact();
+    assert!(matches!(groups.records().last(), Some(GroupRecord::GroupMetadata { value: Some(_), .. })));
+}
+
 /// Compaction left an offset, a consumer's tombstones and those of the streams group, in this order. Kafka could not load that.
 #[test]
 fn kafka_loads_the_compacted_log_of_a_group_that_returns_to_the_consumer_protocol() {
-    fn visit_as_consumer(groups: &mut Groups, id: &str) {
-        for epoch in [0, -1] {
-            let request = ConsumerGroupHeartbeatRequest::default()
-                .with_group_id(GroupId(to_str_bytes("group")))
-                .with_member_id(to_str_bytes(id))
-                .with_member_epoch(epoch)
-                .with_rebalance_timeout_ms(1)
-                .with_subscribed_topic_names(Some(vec![TopicName(to_str_bytes("in"))]))
-                .with_topic_partitions(Some(Vec::new()));
-            groups.call(GroupRequest::ConsumerGroupHeartbeat { client: client("client", 1), request });
-            assert_eq!(groups.shard.groups["group"].type_name(), "consumer");
-        }
-    }
     fn visit_as_classic(groups: &mut Groups) {
         let mut classic = [Member::new("group", &["in"])];
         groups.settle(&mut classic);
