@@ -1,4 +1,7 @@
 //! Reads the exporter's file, in YAML or JSON.
+//!
+//! A rule has `pattern`, `name`, `labels`, `value`, `valueFactor`, `type`, `help` and `attrNameSnakeCase`. Besides the
+//! rules, both `lowercaseOutput` keys and the included and excluded object names apply.
 
 use std::collections::HashMap;
 
