@@ -399,6 +399,23 @@ fn an_empty_segment_before_a_wide_gap_expires_with_the_next_one() {
     assert_eq!(log.log_start_offset(), end);
 }
 
+/// A follower had to begin again at its leader's start, but could not read its own first batch. It retried for ever.
+#[test]
+fn a_corrupt_first_batch_does_not_keep_a_log_from_being_emptied() {
+    let disk = SimDisk::new(1);
+    let mut log = Opener::sim(&disk).open();
+    copy(&mut log, &[0, 1, 2]);
+    log.flush(NOW).unwrap();
+    let mut bytes = disk.bytes(Path::new(FIRST_LOG)).unwrap();
+    bytes[..20].fill(0xff);
+    disk.set_bytes(Path::new(FIRST_LOG), &bytes);
+
+    assert!(log.prepare_truncation(1).is_err());
+    assert!(log.prepare_truncation(0).unwrap());
+    log.truncate_fully_and_start_at(61, NOW, Reason::Replication).unwrap();
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (61, 61));
+}
+
 /// Retention and a follower that starts anew wrote files first, so neither made room.
 #[test]
 fn a_log_is_emptied_on_a_disk_that_takes_only_empty_files() {

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::Log;
 use crate::checkpoint::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::disk::{Disk, Open};
-use crate::error::{DiskError, OffsetOutOfRange, StorageError};
+use crate::error::{DiskError, OffsetOutOfRange, ReadError, StorageError};
 use crate::partition_dir::unique_dir_name;
 use crate::producer_state::ProducerState;
 use crate::removal::{self, Reason};
@@ -95,14 +95,18 @@ impl Log {
     /// would look like a loss of durable records.
     ///
     /// # Errors
-    /// A disk operation fails.
+    /// A disk operation fails, or the batch at `offset` is corrupt and records below it would stay.
     pub fn prepare_truncation(&mut self, offset: Offset) -> Result<bool, StorageError> {
         if offset >= self.recovery_point {
             return Ok(false);
         }
         let holding = self.segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1);
         let batch_start = match self.segments.get(holding) {
-            Some(segment) => segment.base_offset_of_batch(offset)?,
+            Some(segment) => match segment.base_offset_of_batch(offset) {
+                // No record stays, so a corrupt batch is no obstacle.
+                Err(ReadError::Corrupt(_)) if offset <= self.log_start_offset => Some(segment.base_offset()),
+                found => found?,
+            },
             None => None,
         };
         self.recovery_point = batch_start.unwrap_or(offset).min(offset);

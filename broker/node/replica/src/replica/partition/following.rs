@@ -259,7 +259,11 @@ impl Partition {
         log: &mut Log,
         change: impl FnOnce(&mut Log) -> Result<(), StorageError>,
     ) -> Result<(), PartitionError> {
-        Ok(env::blocking(FewTasks::OfReplication, || self.modify_log(log, change))?)
+        match env::blocking(FewTasks::OfReplication, || self.modify_log(log, change)) {
+            // A retry would fail again. The repair begins when the replica is offline.
+            Err(StorageError::Corrupt(corruption)) => Err(self.on_corruption(&corruption)),
+            changed => Ok(changed?),
+        }
     }
 
     async fn append_checked(

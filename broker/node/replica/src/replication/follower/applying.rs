@@ -154,7 +154,8 @@ impl ResponseToApply {
                 NextFetch::AfterBackoff
             }
             Err(error) => {
-                if *failures == 0 {
+                // The first failures may have been waits, which are not logged.
+                if [0, FAILURES_BEFORE_WARNING].contains(failures) {
                     tracing::warn!(
                         target: "kafka.server.ReplicaFetcherThread",
                         "Cannot apply the fetch response from broker {leader} to {name}. The follower will retry: \
