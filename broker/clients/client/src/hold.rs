@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use milena_coordinator::transaction::hold::{
-    DURATION_MAX, Gap, KEY, Report, Reports, Request, Response, TRANSACTIONAL_ID, catch_ups, changed_groups,
-    check_complete, check_unchanged,
+    DURATION_MAX, Gap, KEY, Reports, Request, Response, TRANSACTIONAL_ID, catch_ups, changed_groups, check_complete,
+    check_unchanged,
 };
 
 use crate::client::{Client, Error, Node, OwnRequest};

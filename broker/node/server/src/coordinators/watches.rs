@@ -29,7 +29,7 @@ pub(crate) struct Watches {
     replicas: Arc<Replicas>,
     clock: Arc<dyn Clock>,
     seed: u64,
-    watches: Mutex<VecDeque<Arc<Watch>>>,
+    latest: Mutex<VecDeque<Arc<Watch>>>,
 }
 
 struct Watch {
@@ -48,7 +48,7 @@ struct Leaders {
 
 impl Watches {
     pub(super) fn new(groups: Arc<Runtime<GroupShard>>, replicas: Arc<Replicas>, env: &Env) -> Self {
-        Self { groups, replicas, clock: Arc::clone(&env.clock), seed: env.seed, watches: Mutex::default() }
+        Self { groups, replicas, clock: Arc::clone(&env.clock), seed: env.seed, latest: Mutex::default() }
     }
 
     /// Begins a watch, and returns its token. `None` while a coordinator is missing or moving.
@@ -71,7 +71,7 @@ impl Watches {
         let mut hasher = std::hash::DefaultHasher::new();
         (self.seed, self.clock.monotonic()).hash(&mut hasher);
         let token = hasher.finish();
-        let mut watches = self.watches.lock();
+        let mut watches = self.latest.lock();
         if watches.len() == WATCHES_MAX {
             watches.pop_front();
         }
@@ -82,7 +82,7 @@ impl Watches {
     /// The changes since a watch began, without regard to ACLs. `None` if they are unknown: the watch is gone, a
     /// coordinator of any broker has changed, or a changed group has been deleted.
     pub(crate) async fn changes(&self, token: u64) -> Option<Changes> {
-        let watch = Arc::clone(self.watches.lock().iter().find(|watch| watch.token == token)?);
+        let watch = Arc::clone(self.latest.lock().iter().find(|watch| watch.token == token)?);
         let mut groups = Vec::new();
         for (index, (epoch, start)) in watch.starts.clone() {
             let names = self.groups.read_shard(index, epoch, move |shard| shard.transacted_since(start)).await??;
