@@ -404,7 +404,8 @@ fn an_empty_segment_before_a_wide_gap_expires_with_the_next_one() {
 fn a_corrupt_first_batch_does_not_keep_a_log_from_being_emptied() {
     let disk = SimDisk::new(1);
     let mut log = Opener::sim(&disk).open();
-    copy(&mut log, &[0, 1, 2]);
+    // The positions of the latest batches are in memory.
+    copy(&mut log, &(0..1_000).collect::<Vec<_>>());
     log.flush(NOW).unwrap();
     let mut bytes = disk.bytes(Path::new(FIRST_LOG)).unwrap();
     bytes[..20].fill(0xff);
@@ -412,8 +413,8 @@ fn a_corrupt_first_batch_does_not_keep_a_log_from_being_emptied() {
 
     assert!(log.prepare_truncation(1).is_err());
     assert!(log.prepare_truncation(0).unwrap());
-    log.truncate_fully_and_start_at(61, NOW, Reason::Replication).unwrap();
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (61, 61));
+    log.truncate_fully_and_start_at(2_000, NOW, Reason::Replication).unwrap();
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (2_000, 2_000));
 }
 
 /// Retention and a follower that starts anew wrote files first, so neither made room.

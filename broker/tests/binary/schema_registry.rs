@@ -48,7 +48,7 @@ impl Http {
         Self { port: self.port, headers: format!("{header}\r\n{}", self.headers) }
     }
 
-    fn logged_in(&self, user_and_password: &str) -> Self {
+    pub(crate) fn logged_in(&self, user_and_password: &str) -> Self {
         self.with(&format!("Authorization: Basic {}", BASE64_STANDARD.encode(user_and_password)))
     }
 

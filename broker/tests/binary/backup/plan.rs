@@ -7,13 +7,22 @@ use super::{Site, advised};
 use crate::schema_registry::Http;
 use crate::support::lone_node;
 
-const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true";
+/// With an authorizer, the registry needs a listener for its logins.
+const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+    allow.everyone.if.no.acl.found=true
+    sasl.enabled.mechanisms=PLAIN
+    listener.name.users.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
+    user_admin=secret;";
 
 /// A node with a registry. It shares the store of `source`.
 fn with_registry(source: Option<&Site>, properties: &str) -> (Site, Http) {
     let mut nodes =
         lone_node(&format!("offsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n{properties}"));
-    let registry = Http::of(&mut nodes, 1);
+    let mut registry = Http::of(&mut nodes, 1);
+    if properties == AUTHORIZER {
+        nodes.add_listener(1, "USERS", "SASL_PLAINTEXT");
+        registry = registry.logged_in("admin:secret");
+    }
     nodes.start(1);
     let store = source.map_or_else(|| nodes.dir().join("store"), |source| source.store.clone());
     (Site { nodes, store }, registry)

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::offset_for_leader_epoch_response::EpochEndOffset;
-use kafka_protocol::messages::{ApiKey, OffsetForLeaderEpochRequest};
 use milena_backup::manifest::Manifest;
-use milena_client::{Client, Error, To, TopicPartition, check, topic_name};
+use milena_client::{Client, Error, To, TopicPartition, check};
 use milena_protocol::LeaderEpoch;
 
 use super::brokers::Brokers;
@@ -58,26 +57,8 @@ async fn ask(client: &mut Client, broker: i32, wanted: &Wanted<'_>) -> Result<Op
         return Ok(None);
     }
 
-    let topics = wanted.chunk_by(|(one, _), (next, _)| one.topic == next.topic).map(|of_topic| {
-        let partitions = of_topic.iter().map(|(led, epoch)| {
-            OffsetForLeaderPartition::default()
-                .with_partition(led.index)
-                .with_current_leader_epoch(led.leader.epoch)
-                .with_leader_epoch(*epoch)
-        });
-        OffsetForLeaderTopic::default()
-            .with_topic(topic_name(of_topic[0].0.topic))
-            .with_partitions(partitions.collect())
-    });
-    let request = OffsetForLeaderEpochRequest::default().with_replica_id((-1).into()).with_topics(topics.collect());
-
-    let mut ends = Ends::new();
-    for topic in client.call(To::Node(broker), |_| request).await?.topics {
-        for end in topic.partitions {
-            ends.insert(TopicPartition::new(&topic.topic, end.partition), end);
-        }
-    }
-    Ok(Some(ends))
+    let queries = wanted.iter().map(|(led, epoch)| (led.topic, led.index, led.leader.epoch, *epoch));
+    Ok(Some(client.epoch_ends(broker, &queries.collect::<Vec<_>>()).await?))
 }
 
 fn end_of<'a>(ends: &'a Ends, led: Led<'_>) -> Result<&'a EpochEndOffset, Error> {

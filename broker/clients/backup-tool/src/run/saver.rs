@@ -293,7 +293,7 @@ impl<'a> Saver<'a> {
     /// Fetches until every partition is complete or waits, or a checkpoint is due.
     async fn catch_up(&mut self, layout: &Layout, tries: &mut Tries) -> Result<(), Error> {
         while fetch_once(&mut self.brokers, layout, &mut self.manifest, &mut self.writer).await? {
-            doubt_indirect_proofs(&mut self.manifest);
+            doubt_indirect_proofs(self.manifest.partitions_mut());
             let lag = self.manifest.partitions().fold(0_i64, |sum, (_, _, it)| sum.saturating_add(it.lag()));
             if lag > 0 {
                 tries.progress.show(|| format!("Fetched {}; {lag} offsets are left.", size(self.writer.bytes)));

@@ -6,8 +6,10 @@ use std::{
 };
 
 use kafka_protocol::messages::{
-    ListOffsetsRequest, MetadataResponse, TopicName,
+    ListOffsetsRequest, MetadataResponse, OffsetForLeaderEpochRequest, TopicName,
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+    offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic},
+    offset_for_leader_epoch_response::EpochEndOffset,
 };
 
 use super::{Client, Error, ResponseError, To, check, leader, topic_name};
@@ -95,6 +97,32 @@ impl<'a> OffsetQuery<'a> {
 }
 
 impl Client {
+    /// Asks a leader where leader epochs end. Each query has a topic, a partition, its current epoch, and the wanted one.
+    pub async fn epoch_ends(
+        &mut self,
+        leader: i32,
+        queries: &[(&str, i32, i32, i32)],
+    ) -> Result<BTreeMap<TopicPartition, EpochEndOffset>, Error> {
+        let topics = queries.chunk_by(|one, next| one.0 == next.0).map(|of_topic| {
+            let partitions = of_topic.iter().map(|&(_, partition, current, wanted)| {
+                OffsetForLeaderPartition::default()
+                    .with_partition(partition)
+                    .with_current_leader_epoch(current)
+                    .with_leader_epoch(wanted)
+            });
+            OffsetForLeaderTopic::default().with_topic(topic_name(of_topic[0].0)).with_partitions(partitions.collect())
+        });
+        let request = OffsetForLeaderEpochRequest::default().with_replica_id((-1).into()).with_topics(topics.collect());
+
+        let mut ends = BTreeMap::new();
+        for topic in self.call(To::Node(leader), |_| request).await?.topics {
+            for end in topic.partitions {
+                ends.insert(TopicPartition::new(&topic.topic, end.partition), end);
+            }
+        }
+        Ok(ends)
+    }
+
     /// Keeps only the partitions that have a leader.
     ///
     /// # Errors

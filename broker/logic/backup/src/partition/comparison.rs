@@ -17,7 +17,6 @@ use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{Chain, Partition};
-use crate::manifest::Manifest;
 
 const CHANGED: &str = "its last saved batch has changed in the source";
 const UNPROVEN: &str = "the source has removed its last saved batch, and cannot prove that it has the same history";
@@ -47,9 +46,10 @@ pub(super) struct Fingerprint {
 
 /// Ends the chains whose last batch was compacted, if the source has another history in any partition. Call it after
 /// each fetch.
-pub fn doubt_indirect_proofs(manifest: &mut Manifest) {
-    if manifest.partitions().any(|(_, _, partition)| partition.attempt.has_other_history) {
-        for partition in manifest.partitions_mut() {
+pub fn doubt_indirect_proofs<'a>(partitions: impl Iterator<Item = &'a mut Partition>) {
+    let partitions: Vec<_> = partitions.collect();
+    if partitions.iter().any(|partition| partition.attempt.has_other_history) {
+        for partition in partitions {
             let attempt = &partition.attempt;
             if attempt.has_indirect_proof && attempt.new_chains == 0 && attempt.doubt.is_none() {
                 partition.doubt(SET_BACK);

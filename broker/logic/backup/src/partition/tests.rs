@@ -371,7 +371,7 @@ fn a_compacted_batch_proves_nothing_if_another_partition_has_another_history() {
         let partitions = vec![unchanged(), with(batch(2, 3, 1, 10)), with(batch(0, 3, 0, 10)), other];
         let topics = [("t".to_owned(), Topic { partitions, ..Topic::default() })].into();
         let mut manifest = Manifest { topics, ..Manifest::default() };
-        doubt_indirect_proofs(&mut manifest);
+        doubt_indirect_proofs(manifest.partitions_mut());
         let found: Vec<bool> = manifest.partitions().map(|(_, _, it)| it.is_caught_up(LEADER_EPOCH)).collect();
         assert_eq!(found[..3], [true, continues, continues], "{case}");
     }
