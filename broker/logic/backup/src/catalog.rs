@@ -23,6 +23,9 @@ use crate::copy_request::CopyRequest;
 use crate::history::Changes;
 use crate::object::{Kind, Name, ObjectError, ObjectRef};
 
+/// The longest time from a point's moment to its writing that is not blamed on a clock.
+const WRITING_MS_MAX: i64 = 10 * 60_000;
+
 /// A moment that can be restored, or a checkpoint on the way to one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Point {
@@ -124,13 +127,17 @@ impl Catalog {
     /// so `chosen` may be from after `time_ms`. A time after `now` is known to be the wrong one, and does not count.
     pub fn contradiction(&self, chosen: Name, time_ms: Timestamp, now: Timestamp) -> Option<Name> {
         let mut earlier = self.listed().take_while(|(name, _)| *name < chosen);
-        earlier.find(|(_, point)| time_ms < point.time_ms && point.time_ms <= now).map(|(name, _)| name)
+        let contradicts = |(name, point): &(Name, &Point)| {
+            time_ms < point.time_ms && point.time_ms <= now && !self.overlap(*name, chosen)
+        };
+        earlier.find(contradicts).map(|(name, _)| name)
     }
 
-    /// The points whose time is before that of the previous point, each with that previous time.
+    /// The points that a wrong clock has put before the previous point, each with that previous time.
     pub fn clock_steps(&self) -> BTreeMap<Name, Timestamp> {
         let pairs = self.listed().zip(self.listed().skip(1));
         let steps = pairs.filter(|((_, previous), (_, point))| point.time_ms < previous.time_ms);
+        let steps = steps.filter(|((previous, _), (name, _))| !self.overlap(*previous, *name));
         steps.map(|((_, previous), (name, _))| (name, previous.time_ms)).collect()
     }
 
@@ -180,6 +187,14 @@ impl Catalog {
         let prune = Prune { kept, cutoff_ms };
         self.check_prune(&prune, keep_from_ms);
         Ok(prune)
+    }
+
+    /// Whether two backups may have made these points at once, as with `--copy-again`. The one that was written second
+    /// may then have the earlier time, although the clock is right.
+    fn overlap(&self, first: Name, second: Name) -> bool {
+        self.points.get(&first).zip(self.points.get(&second)).is_some_and(|(earlier, point)| {
+            point.parent < Some(first) && earlier.time_ms.saturating_sub(point.time_ms) <= WRITING_MS_MAX
+        })
     }
 
     /// The intact points from before this time. A point that follows a younger one is not among them, whatever its

@@ -131,6 +131,20 @@ fn a_clock_that_goes_back_is_found() {
     assert_eq!(catalog.clock_steps(), [(names[3], 70)].into());
 }
 
+/// `--copy-again` read its ends before a running backup did, and wrote its point after it. Both had the same clock,
+/// but it was reported as wrong, and `--at` refused.
+#[test]
+fn two_backups_at_once_are_no_wrong_clock() {
+    let time_ms = 2 * WRITING_MS_MAX;
+    for (behind_ms, parent, is_wrong) in [(17, 0, false), (17, 1, true), (WRITING_MS_MAX + 1, 0, true)] {
+        let (mut catalog, names) = with_clock(&[1, time_ms, time_ms - behind_ms]);
+        catalog.points.get_mut(&names[2]).unwrap().parent = Some(names[parent]);
+        assert_eq!(catalog.clock_steps().contains_key(&names[2]), is_wrong, "{behind_ms} ms, parent {parent}");
+        let contradiction = catalog.contradiction(names[2], time_ms - 1, time_ms);
+        assert_eq!(contradiction.is_some(), is_wrong, "{behind_ms} ms, parent {parent}");
+    }
+}
+
 #[test]
 fn points_that_lack_topics_or_partitions_do_not_replace_the_last_whole_one() {
     let mut catalog = catalog(&[10, 20, 30, 40]);
