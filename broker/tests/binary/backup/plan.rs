@@ -120,6 +120,10 @@ fn no_topic_opens_before_its_saved_denial_exists() {
     assert!(advised(&refusal).iter().all(|line| !line.contains("--as")), "{refusal}");
     site.refuses("restore --topics t --as copy", "lacks saved DENY ACLs for copy");
     site.backup("restore --topics t --as copy --no-acls");
+    assert!(refusal.contains("To keep t, add its saved DENY ACLs for another name"), "{refusal}");
+    site.nodes.run("acls --add --deny-principal User:eve --operation Read --topic guarded");
+    site.backup("restore --topics t --as guarded");
+    site.nodes.run("topics --delete --topic guarded");
 
     site.nodes.run("acls --remove --force --topic t");
     site.nodes.run("topics --delete --topic t");
@@ -157,6 +161,18 @@ fn the_advice_for_one_topic_brings_back_no_acl_of_another() {
     assert_eq!(topics(&site), "t u ");
     assert!(site.nodes.run("acls --list --topic t").contains("User:eve"));
     assert!(!site.nodes.run("acls --list --topic u").contains("User:*"));
+}
+
+#[test]
+fn a_repeated_restore_of_everything_advises_no_deletion() {
+    let site = Site::with_topic();
+    site.backup("run");
+    site.nodes.run("topics --delete --topic t");
+    site.backup("restore");
+
+    let refusal = site.refuses("restore", "from a finished restore");
+    assert!(!refusal.contains("--delete"), "{refusal}");
+    site.refuses("restore --topics t", "--delete");
 }
 
 #[test]

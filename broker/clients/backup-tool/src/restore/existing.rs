@@ -23,22 +23,24 @@ pub(super) struct Existing<'a> {
     pub(super) topics: Vec<&'a str>,
     /// Whether other topics are selected too.
     pub(super) has_others: bool,
+    /// Whether a finished restore of this point has created them.
+    pub(super) are_restored: bool,
 }
 
 impl Existing<'_> {
-    /// `origin` ends the first sentence.
-    pub(super) async fn refusal(&self, origin: &str, client: &mut Client) -> Error {
+    pub(super) async fn refusal(&self, client: &mut Client) -> Error {
         match client.operation("metadata", async |client| client.topics(None, false).await).await {
-            Ok(present) => self.advise(origin, &present),
+            Ok(present) => self.advise(&present),
             Err(error) => error.into(),
         }
     }
 
-    fn advise(&self, origin: &str, present: &Topics) -> Error {
+    fn advise(&self, present: &Topics) -> Error {
         let options = self.options;
         let names: Vec<&str> = self.topics.iter().map(|topic| options.target_name(topic)).collect();
         let subject = if names.len() == 1 { "topic" } else { "topics" };
         let verb = if names.len() == 1 { "exists" } else { "exist" };
+        let origin = if self.are_restored { ", from a finished restore of this point" } else { "" };
         let mut error =
             Error::refused(format_args!("The {subject} {} already {verb}{origin}. Nothing was changed.", some(&names)));
 
@@ -58,6 +60,11 @@ impl Existing<'_> {
         if let Some(beside) = self.beside(present) {
             error = error.line(format_args!("To keep {}, and restore it under another name, run:", names[0]));
             error = error.line(beside.command());
+        } else {
+            error = error.line(format_args!(
+                "To keep {}, add its saved DENY ACLs for another name, and restore it under that name with --as.",
+                names[0]
+            ));
         }
         if self.has_others && names.len() <= NAMES_MAX {
             let mut others = options.clone();
@@ -65,12 +72,12 @@ impl Existing<'_> {
             error = error.line("To restore only the other topics, run:").line(others.command());
         }
 
-        // Only an operator who has named a topic is told to delete the original.
+        // Only an operator who has named a topic is told to delete the original, or its finished restore.
         let is_original = |topic: &&str| match present.get(*topic) {
             Some(Ok(present)) => kafka_uuid::encode(present.id) == self.manifest.topics[*topic].id,
             _ => false,
         };
-        if options.topics.is_empty() && self.topics.iter().any(is_original) {
+        if options.topics.is_empty() && (self.are_restored || self.topics.iter().any(is_original)) {
             return error.line("To replace topics, select them with --topics.");
         }
         error = error.line(format_args!(

@@ -104,7 +104,7 @@ impl Plan {
         let settings = Box::pin(Settings::plan(options, name, manifest, &topics, client)).await?;
         let has_other_work = settings.has_work() || added_schemas.is_some();
         if let Some(finished) = finished(pinned, manifest, &topics, has_other_work) {
-            return Err(finished.refusal(", from a finished restore of this point", client).await);
+            return Err(finished.refusal(client).await);
         }
 
         notes.extend(topics.iter().flat_map(PlannedTopic::notes));
@@ -183,7 +183,8 @@ async fn plan_topics(
     }
     if !existing.is_empty() {
         let has_others = topics.iter().any(|topic| !topic.has_schemas && topic.status.state != State::Finished);
-        return Err(Existing { options, manifest, topics: existing, has_others }.refusal("", client).await);
+        let existing = Existing { options, manifest, topics: existing, has_others, are_restored: false };
+        return Err(existing.refusal(client).await);
     }
 
     let absent: Vec<&mut PlannedTopic> =
@@ -339,5 +340,5 @@ fn finished<'a>(
     if finished.is_empty() || (has_work && !has_others) {
         return None;
     }
-    Some(Existing { options, manifest, topics: finished, has_others })
+    Some(Existing { options, manifest, topics: finished, has_others, are_restored: true })
 }
