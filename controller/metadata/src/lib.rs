@@ -9,6 +9,7 @@ pub mod client_metrics_config;
 pub mod config_def;
 pub mod decide;
 pub mod delegation_token;
+pub mod deleted;
 pub mod group_config;
 pub mod image;
 pub mod integrity;

@@ -43,5 +43,6 @@ pub mod secrets;
 pub mod selection;
 pub mod settings;
 pub mod topics;
+pub mod undelete;
 pub mod validation;
 pub mod verify;

@@ -126,6 +126,11 @@ impl FeaturesImage {
         self.has(10)
     }
 
+    /// Whether every node keeps the logs and group offsets of deleted topics, and serves the request DeletedTopics.
+    pub fn keeps_deleted_topics(&self) -> bool {
+        self.has(10)
+    }
+
     /// Whether eligible leader replicas are kept (KIP-966).
     pub fn elr_enabled(&self) -> bool {
         self.level(ELIGIBLE_LEADER_REPLICAS_VERSION) >= 1

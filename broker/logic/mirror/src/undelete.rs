@@ -1,0 +1,3 @@
+//! An undelete creates a topic from the kept logs of a deleted one, and opens it as a restore does.
+
+pub mod api;
