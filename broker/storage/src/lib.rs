@@ -20,6 +20,8 @@ pub mod descriptors;
 pub mod disk;
 pub mod env;
 pub mod error;
+pub mod kept;
+pub mod kept_scan;
 mod last_markers;
 pub mod leader_epochs;
 mod log;
