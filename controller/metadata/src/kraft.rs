@@ -243,6 +243,7 @@ impl State {
             | Record::MinIsrFromFile
             | Record::Tier(_)
             | Record::DeletedTier { .. }
+            | Record::Deleted(_)
             | Record::Mirror(_) => {
                 return Err(ReplayError::Unknown(RecordError::UnknownRecord(record.api_key()).to_string()));
             }

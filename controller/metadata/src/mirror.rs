@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use crate::deleted::DeletedChange;
+
 /// The reason in [`MirrorOutcome::refused`] for items that did not fit into one operation. Repeating the change
 /// continues with them.
 pub const NEXT_BATCH: &str = "It did not fit into one change of the metadata, and follows with the next.";
@@ -166,6 +168,8 @@ pub enum MirrorChange {
     Acls(Vec<crate::acl::Acl>),
     /// Creates the topic of a restore, unless that restore has created it.
     Restore(RestoredTopic),
+    /// A change that concerns deleted topics. It is sent for [`RESTORE`].
+    Deleted(DeletedChange),
 }
 
 /// A topic that a restore creates.

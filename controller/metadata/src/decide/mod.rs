@@ -62,8 +62,9 @@ use kafka_protocol::messages::{
 use milena_protocol::principal::Principal;
 use uuid::Uuid;
 
+use crate::deleted::DeletedChange;
 use crate::image::MetadataImage;
-use crate::mirror::{ChangeMirror, MirrorOutcome};
+use crate::mirror::{ChangeMirror, MirrorChange, MirrorOutcome, RESTORE};
 use crate::quota::QuotaClient;
 use crate::record::Record;
 use crate::topic_config::Layers;
@@ -240,7 +241,7 @@ impl Operation {
 /// |---|---|
 /// | `(version, request)`, or `(version, request, requester)` for a delegation token | Kafka's response to that request |
 /// | [`AutoCreateTopics`] | `Vec<AutoCreatedTopic>` |
-/// | [`ChangeMirror`] | [`MirrorOutcome`] |
+/// | [`ChangeMirror`] or [`DeletedChange`] | [`MirrorOutcome`] |
 /// | any [`Operation`] | [`Response`], unchecked |
 #[derive(Debug, Clone)]
 pub struct Call<R> {
@@ -296,6 +297,12 @@ impl From<ChangeMirror> for Call<MirrorOutcome> {
     fn from(change: ChangeMirror) -> Self {
         let reply = |response| if let Response::ChangeMirror(outcome) = response { Some(outcome) } else { None };
         Self { operation: Operation::ChangeMirror(change), reply, sender: None }
+    }
+}
+
+impl From<DeletedChange> for Call<MirrorOutcome> {
+    fn from(change: DeletedChange) -> Self {
+        ChangeMirror { mirror: RESTORE.into(), change: MirrorChange::Deleted(change) }.into()
     }
 }
 

@@ -120,6 +120,7 @@ impl MetadataImage {
             Record::DeletedTier { topic_id, has_objects: true } => _ = self.tiers.deleted.insert(*topic_id),
             Record::DeletedTier { topic_id, has_objects: false } => _ = self.tiers.deleted.remove(topic_id)?,
             Record::Mirror(record) => self.replay_mirror(record)?,
+            Record::Deleted(record) => self.deleted.replay(record)?,
             Record::AccessControlEntry(record) => self.acls.insert(record.id, &record.acl)?,
             Record::RemoveAccessControlEntry { id } => {
                 self.acls.remove(*id)?;

@@ -31,6 +31,8 @@ pub struct MetadataDelta {
     pub mirrors: bool,
     /// Mirrored topics that were added or removed, or whose state or stop offsets changed.
     pub mirrored_topics: BTreeSet<Uuid>,
+    /// The ids whose entries in [`MetadataImage::deleted`] were added, changed or removed.
+    pub deleted_entries: BTreeSet<Uuid>,
 }
 
 /// Resources whose dynamic configuration changed.
@@ -94,6 +96,7 @@ impl MetadataDelta {
         delta.client_quotas = before.client_quotas.by_entity.diff(&after.client_quotas.by_entity).next().is_some();
         delta.mirrors = before.mirrors.by_name.diff(&after.mirrors.by_name).next().is_some();
         delta.mirrored_topics = before.mirrors.changed_topics(&after.mirrors);
+        delta.deleted_entries = before.deleted.changed(&after.deleted);
         delta
     }
 

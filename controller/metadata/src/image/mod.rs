@@ -14,6 +14,7 @@ mod brokers;
 mod client_quotas;
 mod configs;
 mod credentials;
+mod deleted;
 mod delta;
 mod features;
 mod mirrors;
@@ -30,6 +31,7 @@ pub use client_quotas::ClientQuotasImage;
 pub(crate) use configs::default_broker_config;
 pub use configs::{ConfigMap, ConfigResource, ConfigResourceType, ConfigsImage, MIN_INSYNC_REPLICAS};
 pub use credentials::{DelegationTokensImage, ScramImage};
+pub use deleted::DeletedImage;
 pub use delta::{ConfigsDelta, MetadataDelta, TopicChange, TopicsDelta};
 pub(crate) use features::GUARD_LEVEL;
 pub use features::{
@@ -81,6 +83,8 @@ pub struct MetadataImage {
     pub tiers: TiersImage,
     /// The mirrors and their topics.
     pub mirrors: MirrorsImage,
+    /// The deleted topics whose files brokers may still have.
+    pub deleted: DeletedImage,
 }
 
 /// The state of the allocation of producer ids.
@@ -156,6 +160,7 @@ impl MetadataImage {
         self.tiers.records(&mut records);
         self.acls.records(&mut records);
         self.mirrors.records(&mut records);
+        self.deleted.records(&mut records);
         self.scram.records(&mut records);
         records.extend(self.delegation_tokens.iter().cloned().map(Record::DelegationToken));
         self.client_quotas.records(&mut records);

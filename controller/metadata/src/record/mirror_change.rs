@@ -11,6 +11,7 @@ use super::mirror::{
     encode_option, encode_parting, encode_rules, encode_state,
 };
 use crate::acl::Acl;
+use crate::deleted::DeletedChange;
 use crate::mirror::{
     ChangeMirror, Finding, Join, MirrorChange, MirrorConfig, PartitionReport, Reached, RestoredTopic, SourceTopic,
 };
@@ -74,12 +75,11 @@ impl ChangeMirror {
             }
             MirrorChange::Restore(topic) => {
                 writer.int8(11);
-                writer.string(&topic.name);
-                writer.uuid(topic.restore_id);
-                writer.int32(topic.partitions);
-                writer.int16(topic.replication_factor);
-                encode_keys(writer, &topic.configs);
-                writer.boolean(topic.validate_only);
+                encode_restored(writer, topic);
+            }
+            MirrorChange::Deleted(change) => {
+                writer.int8(12);
+                change.encode(writer);
             }
         }
     }
@@ -126,18 +126,32 @@ impl ChangeMirror {
                 MirrorChange::Report { broker_id, broker_epoch, reports }
             }
             9 => MirrorChange::Acls(reader.array(7, Acl::decode)?),
-            11 => MirrorChange::Restore(RestoredTopic {
-                name: reader.string()?,
-                restore_id: reader.uuid()?,
-                partitions: reader.int32()?,
-                replication_factor: reader.int16()?,
-                configs: decode_keys(reader)?,
-                validate_only: reader.boolean()?,
-            }),
+            11 => MirrorChange::Restore(decode_restored(reader)?),
+            12 => MirrorChange::Deleted(DeletedChange::decode(reader)?),
             _ => return Err(RecordError::InvalidField("kind of change")),
         };
         Ok(Self { mirror, change })
     }
+}
+
+pub(super) fn encode_restored(writer: &mut Writer<'_>, topic: &RestoredTopic) {
+    writer.string(&topic.name);
+    writer.uuid(topic.restore_id);
+    writer.int32(topic.partitions);
+    writer.int16(topic.replication_factor);
+    encode_keys(writer, &topic.configs);
+    writer.boolean(topic.validate_only);
+}
+
+pub(super) fn decode_restored(reader: &mut Reader<'_>) -> Result<RestoredTopic, WireError> {
+    Ok(RestoredTopic {
+        name: reader.string()?,
+        restore_id: reader.uuid()?,
+        partitions: reader.int32()?,
+        replication_factor: reader.int16()?,
+        configs: decode_keys(reader)?,
+        validate_only: reader.boolean()?,
+    })
 }
 
 fn encode_topic(writer: &mut Writer<'_>, topic: &SourceTopic) {

@@ -7,6 +7,7 @@
 //! because metadata must not be understood only in part. Unknown tagged fields are skipped, as the protocol specifies.
 
 mod broker;
+mod deleted;
 mod mirror;
 mod mirror_change;
 mod security;
@@ -20,6 +21,7 @@ use milena_protocol::wire::{Encoding, Reader, WireError, Writer};
 use uuid::Uuid;
 
 use crate::delegation_token::DelegationToken;
+use crate::deleted::DeletedRecord;
 use crate::scram::ScramMechanism;
 use security::{decode_mechanism, end};
 
@@ -44,6 +46,7 @@ const TIER_RECORD: u32 = 20_003;
 const DELETED_TIER_RECORD: u32 = 20_004;
 const MIRROR_RECORD: u32 = 20_005;
 const MIN_ISR_FROM_FILE_RECORD: u32 = 20_006;
+const DELETED_RECORD: u32 = 20_007;
 
 /// Sets or removes one configuration value of one resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -143,6 +146,7 @@ pub enum Record {
     Mirror(MirrorRecord),
     /// The cluster's present `min.insync.replicas` came from a controller's file. A record of our own.
     MinIsrFromFile,
+    Deleted(DeletedRecord),
     AccessControlEntry(AccessControlEntryRecord),
     RemoveAccessControlEntry {
         id: Uuid,
@@ -208,6 +212,7 @@ impl Record {
             Record::DeletedTier { .. } => DELETED_TIER_RECORD,
             Record::Mirror(_) => MIRROR_RECORD,
             Record::MinIsrFromFile => MIN_ISR_FROM_FILE_RECORD,
+            Record::Deleted(_) => DELETED_RECORD,
         }
     }
 
@@ -226,9 +231,7 @@ impl Record {
             0 => Some(4),
             3 | 5 => Some(2),
             17 => Some(3),
-            1 | 2 | 4 | 7..=12 | 14 | 15 | 18..=20 | 22 | 26 | 28 | CLUSTER_RECORD..=MIN_ISR_FROM_FILE_RECORD => {
-                Some(0)
-            }
+            1 | 2 | 4 | 7..=12 | 14 | 15 | 18..=20 | 22 | 26 | 28 | CLUSTER_RECORD..=DELETED_RECORD => Some(0),
             _ => None,
         }
     }
@@ -296,6 +299,7 @@ impl Record {
                 writer.no_tagged_fields();
             }
             Record::Mirror(record) => record.encode(&mut writer),
+            Record::Deleted(record) => record.encode(&mut writer),
             Record::ClearElr(record) => record.encode(&mut writer),
             Record::Cluster(record) => {
                 writer.string(&record.cluster_id);
@@ -415,6 +419,7 @@ impl Record {
             }
             MIRROR_RECORD => Record::Mirror(MirrorRecord::decode(reader)?),
             MIN_ISR_FROM_FILE_RECORD => end(Record::MinIsrFromFile, reader)?,
+            DELETED_RECORD => Record::Deleted(DeletedRecord::decode(reader)?),
             unknown => return Err(RecordError::UnknownRecord(unknown)),
         })
     }

@@ -63,6 +63,7 @@ fn records_for_kafka(image: &MetadataImage) -> Vec<Record> {
             | Record::MinIsrFromFile
             | Record::Tier(_)
             | Record::DeletedTier { .. }
+            | Record::Deleted(_)
             | Record::Mirror(_) => {}
             Record::Adopted(adopted) => {
                 // An image that release 0.4.0 has built can have a feature in both places.

@@ -91,6 +91,16 @@ pub enum GroupRequest {
         group: Arc<str>,
         offsets: Vec<CopiedOffset>,
     },
+    /// Lists the shard's groups that have kept offsets of a deleted topic.
+    ListKept {
+        topic_id: Uuid,
+        /// The live topic that the undelete replaces.
+        replaced: Option<Uuid>,
+    },
+    /// Writes the kept offsets as offsets of the topic that an unfinished undelete has created.
+    RestoreKept {
+        new_topic_id: Uuid,
+    },
     DeleteGroup {
         group: Arc<str>,
     },
@@ -145,6 +155,8 @@ pub enum GroupReply {
     OffsetFetch(OffsetFetchResponseGroup),
     OffsetDelete(OffsetDeleteResponse),
     CopyOffsets(Result<Copied, ResponseError>),
+    /// The reply to ListKept and to RestoreKept.
+    Kept(KeptGroups),
     DeleteGroup(Result<(), ResponseError>),
     /// A reply to DeleteGroup: delete the state of these partitions, report [`ShareStateRequest::Deleted`], and send
     /// the request again.
@@ -185,6 +197,17 @@ impl GroupReply {
             _ => false,
         }
     }
+}
+
+/// The groups of one shard that an undelete concerns.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeptGroups {
+    /// The groups that have kept offsets.
+    pub groups: Vec<Arc<str>>,
+    /// The groups with members that subscribe to the replaced topic, or have offsets for it.
+    pub running: Vec<Arc<str>>,
+    /// If it is set, nothing was written, and the request may be repeated.
+    pub error: Option<ResponseError>,
 }
 
 /// An offset that a mirror brings.
