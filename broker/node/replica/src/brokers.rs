@@ -33,7 +33,10 @@ pub const REPLICA_CHECK: i16 = 0x4D45;
 pub const TRANSACTION_FATES: i16 = 0x4D4A;
 /// The API key of RestoreTopic, with which a leader asks its followers for their disk space.
 pub const RESTORE_TOPIC: i16 = 0x4D48;
-const OWN_REQUESTS: [i16; 5] = [HIGH_WATERMARKS, SCHEMA_LOG, REPLICA_CHECK, TRANSACTION_FATES, RESTORE_TOPIC];
+/// The API key of DeletedTopics, with which a broker asks the others for their part of an undelete.
+pub const DELETED_TOPICS: i16 = 0x4D4B;
+const OWN_REQUESTS: [i16; 6] =
+    [HIGH_WATERMARKS, SCHEMA_LOG, REPLICA_CHECK, TRANSACTION_FATES, RESTORE_TOPIC, DELETED_TOPICS];
 /// The version of ApiVersions that names the expected cluster and node (KIP-1242).
 const IDENTITY_VERSION: i16 = 5;
 

@@ -1,4 +1,4 @@
-//! For mirrors: appends another cluster's batches in this cluster's leader epoch, and aborts their open transactions.
+//! For mirrors: appends another cluster's batches in this cluster's leader epoch, and ends their open transactions.
 
 use bytes::BytesMut;
 use milena_protocol::control_record::{EndTransactionMarker, TransactionResult};
@@ -76,11 +76,25 @@ impl Log {
         leader_epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<AppendInfo, AppendError> {
-        let abort = EndTransactionMarker { result: TransactionResult::Abort, coordinator_epoch: 0 };
+        self.end_transactions(&self.open_transactions(), TransactionResult::Abort, leader_epoch, now)
+    }
+
+    /// Appends a marker for each of these [open transactions](Self::open_transactions), with one write.
+    ///
+    /// # Errors
+    /// [`AppendError`]; nothing was appended.
+    pub fn end_transactions(
+        &mut self,
+        open: &[(ProducerId, ProducerEpoch, Offset)],
+        result: TransactionResult,
+        leader_epoch: LeaderEpoch,
+        now: Timestamp,
+    ) -> Result<AppendInfo, AppendError> {
+        let end = EndTransactionMarker { result, coordinator_epoch: 0 };
         let at = self.log_end_offset;
         let mut markers = BytesMut::new();
-        for (offset, (producer_id, producer_epoch, _)) in (at..).zip(self.open_transactions()) {
-            let mut marker = abort.batch(producer_id, producer_epoch, now);
+        for (offset, &(producer_id, producer_epoch, _)) in (at..).zip(open) {
+            let mut marker = end.batch(producer_id, producer_epoch, now);
             record_batch::set_base_offset(&mut marker, offset);
             record_batch::set_leader_epoch(&mut marker, leader_epoch);
             markers.extend_from_slice(&marker);

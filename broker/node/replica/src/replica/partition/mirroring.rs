@@ -23,6 +23,7 @@ use bytes::{Bytes, BytesMut};
 use milena_metadata::image::MetadataImage;
 use milena_metadata::mirror::MirrorState;
 use milena_partition_core::{FollowerFetch, ReadPosition};
+use milena_protocol::control_record::TransactionResult;
 use milena_protocol::types::{NO_LEADER_EPOCH, ProducerEpoch, ProducerId};
 use milena_protocol::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::leader_epochs::EpochEndOffset;
@@ -82,6 +83,30 @@ impl Partition {
         self.predict_write(&log, stamped.records(), now);
         let result = self.write(|| log.append_mirrored(&stamped, at, leader_epoch, now)).await;
         Ok(self.on_mirrored(&mut log, result)?)
+    }
+
+    /// Commits the transactions of these producers that are still open, for an undelete. May be repeated.
+    ///
+    /// # Errors
+    /// As [`Partition::abort_mirrored_transactions`].
+    pub async fn commit_mirrored_transactions(
+        &self,
+        leader_epoch: LeaderEpoch,
+        producers: &[(ProducerId, ProducerEpoch)],
+        now: Timestamp,
+    ) -> Result<(), AppendFailure> {
+        let (mut log, _) = self.lock_to_append(Some(leader_epoch), Acks::Leader).await?;
+        let mut open = log.open_transactions();
+        open.retain(|(producer_id, producer_epoch, _)| producers.contains(&(*producer_id, *producer_epoch)));
+        if open.is_empty() {
+            return Ok(());
+        }
+        self.core.lock().check_append(Some(leader_epoch), Acks::All)?;
+        self.check_mirror(leader_epoch, &[MirrorState::Forced])?;
+
+        let result = self.write(|| log.end_transactions(&open, TransactionResult::Commit, leader_epoch, now)).await;
+        self.on_mirrored(&mut log, result)?;
+        Ok(())
     }
 
     /// Aborts the open transactions of a forced cut-over, and returns them as [`Partition::open_transactions`] does.
