@@ -10,6 +10,7 @@
 //! below its start. So any other change may run there, and the next retention removes what this one has left.
 
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ use crate::removal::Reason;
 use crate::retention::{self, SegmentSummary};
 use crate::segment::{LogLocation, Segment};
 use crate::sync::sync_file;
+use crate::view::LogReader;
 
 /// A retention that has segments left to remove. Call [`Expiry::sync`] without the append lock, then [`Log::remove_expired`].
 #[derive(Debug)]
@@ -179,19 +181,7 @@ impl Log {
         bound: Offset,
         timestamp: impl Fn(&Segment) -> Result<Timestamp, DiskError>,
     ) -> Result<usize, DiskError> {
-        let summary = |(index, segment): (usize, &Arc<Segment>)| SegmentSummary {
-            end_offset: self.segments.get(index + 1).map_or(self.log_end_offset, |next| next.base_offset()),
-            size: segment.size(),
-        };
-        let summaries: Vec<_> = self.segments.iter().enumerate().map(summary).collect();
-        let age = |index: usize| match self.segments.get(index) {
-            // An empty segment precedes a wide gap. Its file is younger than the records after it.
-            Some(segment) if segment.size() == 0 && index + 1 < self.segments.len() => {
-                self.segments.get(index + 1).map_or(Ok(now), |next| timestamp(next))
-            }
-            segment => segment.map_or(Ok(now), |segment| timestamp(segment)),
-        };
-        retention::deletable(&summaries, limits, now, self.log_start_offset, bound, age)
+        expired(&self.segments, self.log_start_offset..self.log_end_offset, limits, now, bound, timestamp)
     }
 
     /// Rolls an active segment that is about to be removed. On a full disk this needs only empty files: the last index
@@ -202,4 +192,41 @@ impl Log {
             rolled => rolled,
         }
     }
+}
+
+impl LogReader {
+    /// Bytes of the segments that retention would remove now with these `limits`.
+    ///
+    /// # Errors
+    /// A segment's timestamp cannot be read, for example because the segment has just been removed.
+    pub fn expired_bytes(&self, limits: &LogConfig, now: Timestamp, high_watermark: Offset) -> Result<u64, DiskError> {
+        let view = self.view();
+        let offsets = view.log_start_offset..view.log_end_offset;
+        let count = expired(&view.segments, offsets, limits, now, high_watermark, Segment::retention_timestamp)?;
+        Ok(view.segments.iter().take(count).map(|segment| segment.size()).sum())
+    }
+}
+
+/// As [`Log::expired`], for the `segments` of a log with these `offsets`.
+fn expired(
+    segments: &[Arc<Segment>],
+    offsets: Range<Offset>,
+    limits: &LogConfig,
+    now: Timestamp,
+    bound: Offset,
+    timestamp: impl Fn(&Segment) -> Result<Timestamp, DiskError>,
+) -> Result<usize, DiskError> {
+    let summary = |(index, segment): (usize, &Arc<Segment>)| SegmentSummary {
+        end_offset: segments.get(index + 1).map_or(offsets.end, |next| next.base_offset()),
+        size: segment.size(),
+    };
+    let summaries: Vec<_> = segments.iter().enumerate().map(summary).collect();
+    let age = |index: usize| match segments.get(index) {
+        // An empty segment precedes a wide gap. Its file is younger than the records after it.
+        Some(segment) if segment.size() == 0 && index + 1 < segments.len() => {
+            segments.get(index + 1).map_or(Ok(now), |next| timestamp(next))
+        }
+        segment => segment.map_or(Ok(now), |segment| timestamp(segment)),
+    };
+    retention::deletable(&summaries, limits, now, offsets.start, bound, age)
 }

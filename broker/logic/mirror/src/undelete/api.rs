@@ -50,8 +50,8 @@ pub struct Wanted {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Removal {
-    /// New values of `retention.ms` and `retention.bytes`. `None` leaves the present value.
-    Retention { ms: Option<i64>, bytes: Option<i64> },
+    /// New values of topic configs, such as `retention.ms`. `None` restores the default.
+    Configs(BTreeMap<String, Option<String>>),
     /// DeleteRecords: each partition with its new log start offset, or -1 for the high watermark.
     Before(Vec<(i32, i64)>),
 }
