@@ -13,6 +13,7 @@
 //!   commit. Each seed prints the number of such *cuts*. With a fast network and fast disks, the backup must get one
 //!   after the last fault. It does not run beside faults that may lose records.
 //! * Every broker knows a created topic, and a recreated topic has no old records.
+//! * An undeleted topic has every acknowledged record at its offset, no record of a namesake, and its group's offset.
 //! * A share group loses no record and gets no aborted record. Under one leader, only one consumer at a time has a
 //!   record's lock. After a confirmed acknowledgement, only a former leader may redeliver an accepted record.
 //!

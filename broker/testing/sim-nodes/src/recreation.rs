@@ -1,6 +1,9 @@
 //! Creates a topic, writes to it, deletes it, and begins again. Each life of the topic keeps its own records and has no others.
+//! A life may also continue after an [undelete].
 //!
 //! Requests name the topic by its id, so that a client's late one cannot act on the next life. Only [`by_name`] does not.
+
+mod undelete;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -10,6 +13,7 @@ use std::time::Duration;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ApiKey, DeleteTopicsRequest, DeleteTopicsResponse, ProduceRequest, ProduceResponse};
+use milena_metadata::image::MetadataImage;
 use milena_protocol::record_batch::BatchHeader;
 use tokio::time::sleep;
 use uuid::Uuid;
@@ -18,7 +22,8 @@ use crate::checks::stored;
 use crate::client::Client;
 use crate::cluster::{Cluster, LOOK_AGAIN};
 use crate::history::Batch;
-use crate::{plain, process};
+use crate::host::CLIENTS;
+use crate::{host, plain, process};
 
 const TOPIC: &str = "recreated";
 const LIFE_BY_NAME: Duration = Duration::from_secs(3);
@@ -33,34 +38,40 @@ struct Life {
     acknowledged: Vec<Batch>,
 }
 
+/// Creates, fills and deletes the topic.
+struct Owner {
+    cluster: Arc<Cluster>,
+    client: Client,
+    /// The newest metadata offset that it has seen.
+    seen: i64,
+}
+
 /// Goes on until nothing breaks any more.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
-    let mut client = Client::new(cluster.world.brokers, TOPIC);
-    let mut deleted = BTreeSet::new();
+    // A joined broker keeps no deleted topic, and a mirror's source has other checks.
+    let undeletes = !cluster.world.is_joined() && host::site() == CLIENTS;
+    let mut owner = Owner { client: Client::new(cluster.world.brokers, TOPIC), cluster, seen: -1 };
+    let mut undeleted = None;
     loop {
-        let is_last = cluster.history.lock().is_calm;
-        let id = loop {
-            client.create_topic(1, &[]).await;
-            sleep(LOOK_AGAIN).await;
-            if let Some(id) = topic_id(&cluster).filter(|id| !deleted.contains(id)) {
-                break id;
-            }
+        let is_last = owner.cluster.history.lock().is_calm;
+        let mut life = match undeleted.take() {
+            Some(life) => life,
+            None => owner.create().await,
         };
-
-        let mut life = Life { id, sent: BTreeSet::new(), acknowledged: Vec::new() };
         for _ in 0..rand::random_range(1..=BATCHES_MAX) {
-            while life.write(&cluster, &mut client).await.is_none() {
-                sleep(LOOK_AGAIN).await;
-            }
-            sleep(cluster.world.client_pause(PAUSE_MS_MAX)).await;
+            owner.write(&mut life).await;
+            sleep(owner.cluster.world.client_pause(PAUSE_MS_MAX)).await;
         }
-        life.check(&cluster);
+        life.check(&owner.cluster);
+
+        if undeletes && (is_last || rand::random()) {
+            undeleted = Box::pin(owner.delete_and_undelete(life)).await;
+        } else if !is_last {
+            owner.delete(life.id).await;
+        }
         if is_last {
             return;
         }
-
-        delete(&cluster, &mut client, id).await;
-        deleted.insert(id);
     }
 }
 
@@ -97,8 +108,40 @@ pub(crate) async fn delete(cluster: &Cluster, client: &mut Client, id: Uuid) {
     }
 }
 
-fn topic_id(cluster: &Cluster) -> Option<Uuid> {
-    Some(cluster.image()?.topics.by_name(TOPIC)?.id)
+impl Owner {
+    /// Waits for metadata that is not older than any earlier result.
+    async fn image(&mut self) -> Arc<MetadataImage> {
+        loop {
+            if let Some(image) = self.cluster.image().filter(|image| image.offset >= self.seen) {
+                self.seen = image.offset;
+                return image;
+            }
+            sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    async fn create(&mut self) -> Life {
+        loop {
+            self.client.create_topic(1, &[]).await;
+            sleep(LOOK_AGAIN).await;
+            if let Some(id) = self.image().await.topics.by_name(TOPIC).map(|topic| topic.id) {
+                return Life { id, sent: BTreeSet::new(), acknowledged: Vec::new() };
+            }
+        }
+    }
+
+    /// Returns when one more batch is acknowledged.
+    async fn write(&mut self, life: &mut Life) {
+        while life.write(&self.cluster, &mut self.client).await.is_none() {
+            sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    async fn delete(&mut self, id: Uuid) {
+        while self.image().await.topics.by_id(id).is_some() {
+            delete(&self.cluster, &mut self.client, id).await;
+        }
+    }
 }
 
 impl Life {

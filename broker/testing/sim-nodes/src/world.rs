@@ -93,7 +93,7 @@ pub(crate) enum Kind {
     Policies,
     /// An administrator throttles replication.
     Throttles,
-    /// An administrator deletes a topic and creates it again.
+    /// An administrator deletes a topic, and creates it again or undeletes it.
     Recreations,
     /// A topic begins with old logs: offsets and gaps around 2^31 and 2^32, high leader epochs, many producers and aborts.
     OldLogs,
