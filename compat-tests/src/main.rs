@@ -45,6 +45,7 @@ mod soak;
 mod streams_failover;
 mod testbed;
 mod tiering;
+mod undelete;
 mod upgrade;
 mod verdict;
 mod zookeeper;
@@ -237,6 +238,12 @@ enum Task {
         #[arg(long)]
         only: Option<String>,
     },
+    /// Topics that are deleted under load come back on three nodes, and a group continues without a gap.
+    Undelete {
+        /// Only the cases with this in their names.
+        #[arg(long)]
+        only: Option<String>,
+    },
     /// The schema registry with real clients, under kills, and on the topic of another registry.
     Schemas(schemas::Options),
     /// Keycloak's groups allow and deny real clients, and Milena accepts no token that Strimzi's handler refuses.
@@ -387,6 +394,7 @@ fn run(task: Task) -> Outcome<bool> {
         Task::GuideClients { bootstrap } => moving::joining::guide::run_clients(&tools, bootstrap).map(|()| true),
         Task::Mirroring(options) => Ok(mirroring::run(&options, &tools)),
         Task::Backup { only } => Ok(backup::run(&tools, only.as_deref())),
+        Task::Undelete { only } => Ok(undelete::run(&tools, only.as_deref())),
         Task::Schemas(options) => schemas::run(&options, &tools),
         Task::Oauth { only } => Ok(oauth::run(&tools, only.as_deref())),
         Task::Applications { only } => Ok(applications::run(&tools, only.as_deref())),

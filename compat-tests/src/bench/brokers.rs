@@ -330,6 +330,7 @@ fn properties_text(ports: &[Ports], index: usize, data: &Path) -> String {
          share.coordinator.state.topic.replication.factor=1\n\
          share.coordinator.state.topic.min.isr=1\n\
          log.segment.delete.delay.ms=500\n\
+         delete.topic.retention.ms=0\n\
          group.initial.rebalance.delay.ms=0\n\
          group.consumer.assignment.interval.ms=0\n\
          broker.session.timeout.ms=3600000\n",

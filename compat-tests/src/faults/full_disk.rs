@@ -8,6 +8,8 @@ use crate::{
     Outcome,
     cluster::Cluster,
     load::{self, Ended, Finish, From, Load},
+    logged_errors::LoggedErrors,
+    undelete,
 };
 
 pub(crate) const CASES: &[Case] = &[
@@ -31,6 +33,7 @@ pub(crate) const CASES: &[Case] = &[
         full.broker.kill()?;
         full.starts()
     }),
+    case("full-disk-is-never-caused-by-deleted-topics", create_fill_and_delete),
 ];
 
 const fn case(name: &'static str, run: fn(&mut Bench<'_>) -> Outcome) -> Case {
@@ -45,6 +48,28 @@ const TOPIC: &str = "trouble";
 const BULK: &str = "bulk";
 /// KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR: i16 = 56;
+
+/// Each topic takes over half of the disk, so it fits only if the kept log of the one before goes in time.
+fn create_fill_and_delete(bench: &mut Bench<'_>) -> Outcome {
+    let disk = LoopDisk::create(DISK_MIB)?;
+    let mut broker = Broker::create(bench.tools, &[disk.log_dir()?], &[])?;
+    broker.start()?;
+
+    let large = "x".repeat(900_000);
+    for round in 0..=bench.rounds {
+        let topic = format!("{BULK}{round}");
+        broker.create_topic(&topic, 1, &[("segment.bytes", "4194304")])?;
+        for index in 0..38 {
+            let code = broker.connected().produce(&topic, 0, &large)?;
+            require(code == 0, || format!("write {index} to {topic} has failed with {code}"))?;
+        }
+        broker.connected().delete_topic(&topic)?;
+        if round == 0 {
+            undelete::until_kept(&broker.data_dir(), &topic)?;
+        }
+    }
+    LoggedErrors::default().check(&broker.log())
+}
 
 struct Full {
     // In this order: no file of the broker may be open when its disk goes.

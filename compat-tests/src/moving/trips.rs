@@ -18,7 +18,9 @@ use super::{
 use crate::{
     Outcome,
     cluster::Release,
+    mirroring::program::tool,
     raw::Connection,
+    undelete,
     zookeeper::setup::{require, until},
 };
 
@@ -81,9 +83,20 @@ pub(super) fn trimmed(site: &mut Site) -> Outcome {
 
 pub(super) fn from_milena(site: &mut Site) -> Outcome {
     let mut trip = Trip::begin(site, Milena)?;
-    trip.switch(Kafka, |site, all| site.stop(all).and_then(|()| site.release(all, "release")))?;
+    trip.switch(Kafka, release_with_a_kept_topic)?;
     trip.switch(Milena, Site::stop)?;
     trip.finish()
+}
+
+fn release_with_a_kept_topic(site: &mut Site, all: &[usize]) -> Outcome {
+    tool(site, "topics --create --topic mistake")?;
+    site.until_whole(&["mistake"])?;
+    tool(site, "topics --delete --topic mistake")?;
+    all.iter().try_for_each(|id| undelete::until_kept(&site.node(*id).data_dir(), "mistake"))?;
+
+    site.stop(all)?;
+    site.release(all, "release")?;
+    require(all.iter().any(|id| site.said(*id).contains("mistake")), "the release names the kept topic")
 }
 
 /// The way back leads to Kafka 4 with KRaft.

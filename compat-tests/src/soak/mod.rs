@@ -47,6 +47,7 @@ const SHORT_EXPIRIES: &[(&str, &str)] = &[
     ("log.cleaner.backoff.ms", "500"),
     ("log.cleaner.delete.retention.ms", "2000"),
     ("log.cleaner.min.cleanable.ratio", "0.01"),
+    ("delete.topic.retention.ms", "0"),
     ("offsets.retention.check.interval.ms", "1000"),
     ("producer.id.expiration.ms", "10000"),
     ("producer.id.expiration.check.interval.ms", "1000"),

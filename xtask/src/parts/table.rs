@@ -27,7 +27,7 @@ pub(crate) const PARTS: &[Part] = &[
         steps: &[
             Run(&["compat run"]),
             Run(&["compat run --three-nodes", "compat differential --seed SEED --requests 6000"]),
-            Run(&["compat addresses", "compat group-upgrade"]),
+            Run(&["compat addresses", "compat group-upgrade", "compat undelete"]),
         ],
     },
     Part {
@@ -65,6 +65,7 @@ pub(crate) const PARTS: &[Part] = &[
                 "compat streams-failover",
                 "simulate-nodes --seeds 5",
                 "simulate-nodes --seeds 2 --seed 11 --only damage,kill,stop,cut,tiering,compaction,reassignments",
+                "simulate-nodes --seeds 6 --only recreations,power-cut,stop,outage,full-disks",
                 "simulate-nodes --seeds 36 --only outage-table",
                 "simulate-nodes --seeds 4 --only late-pre-votes",
             ]),
