@@ -56,7 +56,7 @@ pub(crate) fn rng(seed: u64) -> SmallRng {
 
 /// An id for a new topic.
 pub(crate) fn topic_id(image: &MetadataImage, rng: &mut impl Rng) -> Uuid {
-    new_id(rng, |id| image.topics.by_id(id).is_some())
+    new_id(rng, |id| image.topics.by_id(id).is_some() || image.deleted.get(id).is_some())
 }
 
 /// A new id: like `Uuid.randomUuid`, never reserved, never starting with a dash, and not taken.

@@ -7,6 +7,8 @@
 use std::collections::VecDeque;
 
 use milena_metadata::Operation;
+use milena_metadata::deleted::DeletedChange::{Purge, Replace, Undelete};
+use milena_metadata::mirror::{ChangeMirror, MirrorChange};
 use tokio::time::Instant;
 
 use crate::peers::operation::Encoded;
@@ -62,6 +64,10 @@ pub(super) fn checksum(operation: &Operation) -> Option<u32> {
         | Operation::CreateAcls { .. }
         | Operation::DeleteAcls { .. }
         | Operation::AlterUserScramCredentials { .. }
+        | Operation::ChangeMirror(ChangeMirror {
+            change: MirrorChange::Deleted(Purge { .. } | Replace { .. } | Undelete(_)),
+            ..
+        })
         | Operation::AlterClientQuotas { .. } => operation.clone(),
         _ => return None,
     };

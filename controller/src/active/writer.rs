@@ -25,6 +25,7 @@ use milena_metadata::{
         ControllerVersions, LogReports, MutationQuotas, common_level, formatted_records, raise_min_isr,
         raises_kraft_version,
     },
+    deleted::DeletedChange,
     image::BrokerRegistration,
     mirror::{ChangeMirror, MirrorChange},
     record::{ClusterRecord, encode_all},
@@ -543,7 +544,10 @@ fn makes_metadata_larger(operation: &Operation) -> bool {
             | Operation::UpdateFeatures { .. }
             | Operation::CreateDelegationToken { .. }
             | Operation::ChangeMirror(ChangeMirror {
-                change: MirrorChange::Create { .. } | MirrorChange::Follow(_) | MirrorChange::Restore(_),
+                change: MirrorChange::Create { .. }
+                    | MirrorChange::Follow(_)
+                    | MirrorChange::Restore(_)
+                    | MirrorChange::Deleted(DeletedChange::Undelete(_) | DeletedChange::Replace { .. }),
                 ..
             })
     )

@@ -8,6 +8,7 @@ mod snapshot;
 
 use milena_metadata::acl::{Acl, AclOperation};
 use milena_metadata::decide::SHARE_GROUPS_TOPIC;
+use milena_metadata::deleted::DeletedState;
 use milena_metadata::image::{ELIGIBLE_LEADER_REPLICAS_VERSION, GROUP_VERSION, TRANSACTION_VERSION};
 use milena_metadata::mirror::MirrorState;
 use milena_metadata::{ConfigResourceType, MetadataImage, later_keys, topic_config};
@@ -98,12 +99,7 @@ pub fn check(image: &MetadataImage) -> Findings {
         );
     }
 
-    let restoring = image.topics.iter().filter(|topic| image.mirrors.is_restoring(topic.id));
-    restoring.map(|topic| &topic.name).collect::<Names>().refuse(
-        &mut findings,
-        "The restore of these topics has not finished, and Kafka would serve their incomplete records",
-        "Start Milena, and run the same \"milena backup restore\" again, or delete the topics",
-    );
+    check_recoveries(image, &mut findings);
     let mirrored = image.topics.iter().filter(|topic| {
         image.mirrors.topic(topic.id).is_some_and(|it| it.mirror.is_some() && it.state != MirrorState::Stopped)
     });
@@ -148,6 +144,29 @@ pub fn check(image: &MetadataImage) -> Findings {
     );
     networks::check(image, &mut findings);
     findings
+}
+
+/// Refuses unfinished restores and undeletes, and names the deleted topics that Kafka removes.
+fn check_recoveries(image: &MetadataImage, findings: &mut Findings) {
+    let closed = image.topics.iter().filter(|topic| image.mirrors.is_restoring(topic.id));
+    let (undeleting, restoring): (Vec<_>, Vec<_>) = closed.partition(|topic| image.undeleting(topic.id).is_some());
+    restoring.iter().map(|topic| &topic.name).collect::<Names>().refuse(
+        findings,
+        "The restore of these topics has not finished, and Kafka would serve their incomplete records",
+        "Start Milena, and run the same \"milena backup restore\" again, or delete the topics",
+    );
+    undeleting.iter().map(|topic| &topic.name).collect::<Names>().refuse(
+        findings,
+        "The undelete of these topics has not finished, and Kafka would serve their incomplete records",
+        "Start Milena, and run the same \"milena topics --undelete\" again, or delete the topics",
+    );
+
+    let kept = image.deleted.iter().filter(|entry| entry.state == DeletedState::Kept);
+    kept.map(|entry| &entry.name).collect::<Names>().warn(
+        findings,
+        "Kafka removes the kept logs of these deleted topics. To get one back, start Milena before the release, and \
+         run \"milena topics --undelete\"",
+    );
 }
 
 /// Refuses a release that would end a DENY for a group. If it `is_forced`, this only warns. Pure.

@@ -4,9 +4,11 @@
 //! Absent: validation of a mirror's keys and patterns. The broker checks them before it sends the change.
 
 mod acls;
+mod deleted;
 mod follow;
 mod restore;
 mod states;
+mod undelete;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,13 +22,15 @@ use crate::mirror::{ChangeMirror, Mirror, MirrorChange, MirrorConfig, MirrorOutc
 use crate::record::{MirrorRecord, PartitionChangeRecord, Record};
 use crate::topic_name::{abbreviated, validate_topic_name};
 
+pub(super) use deleted::{deletion, without_holder};
+
 /// Maximum size of a mirror's keys and values. They may contain a keystore and a truststore.
 const CONFIG_BYTES_MAX: usize = 1 << 20;
 /// Maximum size of a mirror's rules. It allows one rule for each of 10,000 topics with the longest names.
 const RULES_BYTES_MAX: usize = 4 << 20;
 
 pub(super) fn decide(context: &Context<'_>, request: ChangeMirror, allowance: &mut Allowance) -> Decision {
-    let mut draft = Draft { image: context.image.clone(), records: Vec::new(), refused: Vec::new() };
+    let mut draft = Draft::new(context.image);
     let changed = if &*request.mirror == RESTORE {
         restore::change(context, &mut draft, request.change, allowance)
     } else {
@@ -61,6 +65,10 @@ struct Draft {
 }
 
 impl Draft {
+    fn new(image: &MetadataImage) -> Self {
+        Self { image: image.clone(), records: Vec::new(), refused: Vec::new() }
+    }
+
     fn push(&mut self, record: Record) {
         let is_valid = self.image.try_replay(&record);
         debug_assert!(is_valid, "a mirror's record against nothing: {record:?}");
@@ -119,7 +127,9 @@ fn change(context: &Context<'_>, draft: &mut Draft, request: ChangeMirror) -> Re
             states::report(draft, &name, broker_id, broker_epoch, &reports);
         }
         MirrorChange::Acls(wanted) => acls::copy(context, draft, &name, &wanted),
-        MirrorChange::Restore(_) => return Err(ApiError::invalid_request("A restore has no mirror.")),
+        MirrorChange::Restore(_) | MirrorChange::Deleted(_) => {
+            return Err(ApiError::invalid_request("A restore has no mirror."));
+        }
     }
     Ok(())
 }

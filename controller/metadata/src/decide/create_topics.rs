@@ -17,7 +17,7 @@ use kafka_protocol::protocol::StrBytes;
 use rand::Rng;
 use uuid::Uuid;
 
-use crate::image::{ConfigMap, ConfigResourceType};
+use crate::image::{ConfigMap, ConfigResourceType, MetadataImage};
 use crate::placement;
 use crate::record::{ConfigRecord, PartitionRecord, Record, TopicRecord};
 use crate::topic_config;
@@ -124,15 +124,7 @@ pub(super) fn create_one(
     allowance: &mut Allowance,
 ) -> Result<(Vec<Record>, CreatableTopicResult), ApiError> {
     let name = topic.name.as_str();
-    validate_topic_name(name)
-        .map_err(|error| ApiError::new(ResponseError::InvalidTopicException, error.to_string()))?;
-    if context.image.topics.by_name(name).is_some() {
-        return Err(ApiError::new(ResponseError::TopicAlreadyExists, format!("Topic '{name}' already exists.")));
-    }
-    if let Some(existing) = colliding_topic(&context.image.topics, name) {
-        let message = format!("Topic '{name}' collides with existing topic: {existing}");
-        return Err(ApiError::new(ResponseError::InvalidTopicException, message));
-    }
+    check_new_name(context.image, name)?;
     let configs = topic_configs(topic)?;
     super::config_change::check_topic_configs(context, name, &configs)?;
 
@@ -165,6 +157,20 @@ pub(super) fn create_one(
     }));
     records.extend(partitions.into_iter().map(Record::Partition));
     Ok((records, result))
+}
+
+/// Checks that a name is valid and free.
+pub(super) fn check_new_name(image: &MetadataImage, name: &str) -> Result<(), ApiError> {
+    validate_topic_name(name)
+        .map_err(|error| ApiError::new(ResponseError::InvalidTopicException, error.to_string()))?;
+    if image.topics.by_name(name).is_some() {
+        return Err(ApiError::new(ResponseError::TopicAlreadyExists, format!("Topic '{name}' already exists.")));
+    }
+    if let Some(existing) = colliding_topic(&image.topics, name) {
+        let message = format!("Topic '{name}' collides with existing topic: {existing}");
+        return Err(ApiError::new(ResponseError::InvalidTopicException, message));
+    }
+    Ok(())
 }
 
 /// The requested configuration. The last value of a duplicate key counts.

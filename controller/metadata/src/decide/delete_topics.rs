@@ -13,9 +13,9 @@ use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicN
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::record::{Record, RemoveTopicRecord};
+use crate::record::Record;
 
-use super::change_mirror::check_not_mirrored;
+use super::change_mirror::{check_not_mirrored, deletion};
 use super::response::ApiError;
 use super::{Allowance, Context, Decision, Response};
 
@@ -115,17 +115,17 @@ fn delete_all(
         };
         responses.push(response);
     }
-    let mut records = Vec::new();
+    let mut deleted = Vec::new();
     for response in responses.iter_mut().filter(|response| response.error_code == 0) {
         let topic_id = response.topic_id;
         let Some(topic) = topics.by_id(topic_id) else { continue };
         let checked = check_not_mirrored(context.image, topic, "delete it");
         match checked.and_then(|()| allowance.spend(topic.partitions.len())) {
-            Ok(()) => records.push(Record::RemoveTopic(RemoveTopicRecord { topic_id })),
+            Ok(()) => deleted.push(&**topic),
             Err(error) => *response = topic_result(response.name.take(), topic_id, Some(&error)),
         }
     }
-    (records, responses)
+    (deletion(context, &deleted), responses)
 }
 
 fn key(entry: &TopicRef) -> (Option<&str>, Uuid) {

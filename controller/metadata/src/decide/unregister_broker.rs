@@ -5,6 +5,7 @@ use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse
 
 use crate::record::{Record, UnregisterBrokerRecord};
 
+use super::change_mirror::without_holder;
 use super::leadership::{BrokerEvent, partition_changes};
 use super::response::ApiError;
 use super::{Context, Decision, Response};
@@ -17,6 +18,7 @@ pub(super) fn decide(context: &Context<'_>, request: &UnregisterBrokerRequest) -
         // The broker's logs may be gone too, so its replicas are neither in sync nor eligible any more.
         records.extend(partition_changes(context, BrokerEvent::StoppedUncleanly(id)));
         records.push(Record::UnregisterBroker(UnregisterBrokerRecord { broker_id: id, broker_epoch: broker.epoch }));
+        records.extend(without_holder(context.image, id));
     } else {
         let message = format!("Broker ID {id} is not currently registered");
         let error = ApiError::new(ResponseError::BrokerIdNotRegistered, message);

@@ -24,7 +24,7 @@ pub(super) fn replaces_its_group(shard: &GroupShard, outcome: &Outcome<GroupShar
 /// The consumer, share or streams group of a record.
 fn drafted_group(record: &GroupRecord) -> Option<&Arc<str>> {
     match record {
-        GroupRecord::OffsetCommit { .. } | GroupRecord::GroupMetadata { .. } => None,
+        GroupRecord::OffsetCommit { .. } | GroupRecord::KeptOffset { .. } | GroupRecord::GroupMetadata { .. } => None,
         GroupRecord::ConsumerGroupMetadata { group, .. }
         | GroupRecord::ConsumerGroupPartitionMetadata { group }
         | GroupRecord::ConsumerGroupMemberMetadata { group, .. }

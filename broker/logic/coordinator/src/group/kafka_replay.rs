@@ -45,7 +45,7 @@ impl KafkaReplay {
     pub fn apply<'a>(&mut self, record: &'a GroupRecord) -> Result<(), &'a Arc<str>> {
         let consumer = || Kind::Consumer(Ownership::default());
         let (name, kind, has_value) = match record {
-            GroupRecord::OffsetCommit { value: None, .. } => return Ok(()),
+            GroupRecord::OffsetCommit { value: None, .. } | GroupRecord::KeptOffset { .. } => return Ok(()),
             GroupRecord::OffsetCommit { group, .. } => {
                 self.groups.entry(Arc::clone(group)).or_insert(Kind::Simple);
                 return Ok(());

@@ -344,7 +344,7 @@ impl Shard for GroupShard {
                 self.enforce_memory_limit(at, outcome, || streams::refused(&GroupError::OutOfMemory))
             }
             GroupRequest::OffsetCommit { client, request, commit_timestamps } => {
-                offsets::commit(self, at, &client, &request, &commit_timestamps)
+                offsets::keep_overwritten(self, at, offsets::commit(self, at, &client, &request, &commit_timestamps))
             }
             GroupRequest::TxnOffsetCommit { client, request } => {
                 offsets::commit_in_transaction(self, at, &client, &request)
@@ -352,6 +352,8 @@ impl Shard for GroupShard {
             GroupRequest::OffsetFetch { require_stable, group, .. } => offsets::fetch(self, at, require_stable, &group),
             GroupRequest::OffsetDelete { request } => offsets::delete(self, &request),
             GroupRequest::CopyOffsets { group, offsets } => offsets::copy(self, at, &group, offsets),
+            GroupRequest::ListKept { topic_id, replaced } => offsets::list_kept(self, at, topic_id, replaced),
+            GroupRequest::RestoreKept { new_topic_id } => offsets::restore_kept(self, at, new_topic_id),
             GroupRequest::DeleteGroup { group } => self.delete_group(at, &group),
             GroupRequest::DescribeGroup { client, group } => classic::describe(self, &client, &group).immediate(),
             GroupRequest::DescribeConsumerGroup { group } => consumer::describe(self, at, &group).immediate(),
@@ -379,7 +381,8 @@ impl Shard for GroupShard {
     }
 
     fn needs_leadership_proof(reply: &GroupReply) -> bool {
-        reply.changes_membership()
+        // An undelete would skip the offsets that only the successor has.
+        reply.changes_membership() || matches!(reply, GroupReply::Kept(_))
     }
 
     fn weight(&self) -> usize {
@@ -391,6 +394,9 @@ impl Shard for GroupShard {
             GroupRecord::OffsetCommit { group, topic, partition, value } => {
                 let without_offsets = self.offsets.apply(at, group, topic, partition, value);
                 self.keep_as_empty_groups(without_offsets);
+            }
+            GroupRecord::KeptOffset { topic_id, group, partition, value } => {
+                self.offsets.apply_kept(topic_id, group, partition, value);
             }
             GroupRecord::GroupMetadata { group, value } => classic::apply(self, group, value),
             GroupRecord::ConsumerGroupMetadata { .. }
@@ -438,7 +444,7 @@ impl Shard for GroupShard {
     }
 
     fn on_image(&self, at: GroupMoment<'_>, delta: &MetadataDelta) -> Outcome<Self> {
-        let mut outcome = offsets::on_image(self, delta);
+        let mut outcome = offsets::on_image(self, at, delta);
         let of_share_groups = share::on_image(self, at, delta);
         outcome.records.extend(of_share_groups.records);
         outcome.soft.extend(of_share_groups.soft);
@@ -460,6 +466,7 @@ impl Shard for GroupShard {
                 Group::Streams(group) => streams::loaded(name, group, at).finish_into(&mut outcome),
             }
         }
+        outcome.records.extend(offsets::after_load(self, at));
         outcome.soft.push(GroupSoft::Offsets(offsets::loaded(at)));
         outcome
     }

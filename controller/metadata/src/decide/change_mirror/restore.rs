@@ -8,7 +8,7 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use uuid::Uuid;
 
 use super::follow::accepted_configs;
-use super::{Draft, states};
+use super::{Draft, deleted, states};
 use crate::decide::create_topics::{CLUSTER_METADATA_TOPIC, create_one};
 use crate::decide::mutation_quota::Allowance;
 use crate::decide::response::{ApiError, check_record_count, text};
@@ -36,6 +36,7 @@ pub(super) fn change(
 ) -> Result<(), ApiError> {
     match change {
         MirrorChange::Restore(topic) => create(context, draft, &topic, allowance),
+        MirrorChange::Deleted(change) => deleted::change(context, draft, change, allowance),
         MirrorChange::SetState { topics, state: state @ MirrorState::Forced, .. } => {
             states::set(draft, RESTORE, &topics, state)
         }
@@ -47,7 +48,7 @@ pub(super) fn change(
     }
 }
 
-fn create(
+pub(super) fn create(
     context: &Context<'_>,
     draft: &mut Draft,
     wanted: &RestoredTopic,
@@ -61,6 +62,7 @@ fn create(
     let existing = context.image.topics.by_name(name);
     if let Some(topic) = existing
         && (context.image.mirrors.restore_id(topic.id) != Some(wanted.restore_id)
+            || context.image.undeleting(topic.id).is_some()
             || topic.partition_count() < wanted.partitions)
     {
         let message = format!(

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
-use super::Draft;
+use super::{Draft, deleted};
 use crate::decide::Context;
 use crate::decide::broker_heartbeat::current_registration;
 use crate::decide::delete_topics::is_disabled;
@@ -170,6 +170,9 @@ pub(super) fn report(draft: &mut Draft, mirror: &str, broker_id: i32, broker_epo
     }
 
     let topic_ids: Vec<_> = ended.into_iter().filter(|topic_id| takes_writes(&draft.image, *topic_id)).collect();
+    for topic_id in &topic_ids {
+        deleted::on_opened(draft, *topic_id);
+    }
     if !topic_ids.is_empty() {
         draft.push(Record::Mirror(MirrorRecord::States { state: Stopped, topic_ids }));
     }

@@ -11,6 +11,7 @@ use crate::group::{Group, GroupShard};
 pub(in crate::group) fn apply(shard: &mut GroupShard, record: GroupRecord) {
     let (name, has_value) = match &record {
         GroupRecord::OffsetCommit { .. }
+        | GroupRecord::KeptOffset { .. }
         | GroupRecord::GroupMetadata { .. }
         | GroupRecord::ConsumerGroupPartitionMetadata { .. }
         | GroupRecord::Share { .. }

@@ -204,6 +204,7 @@ impl ConsumerGroup {
                 self.set_resolved_regex(regex, value.as_ref());
             }
             GroupRecord::OffsetCommit { .. }
+            | GroupRecord::KeptOffset { .. }
             | GroupRecord::GroupMetadata { .. }
             | GroupRecord::ConsumerGroupPartitionMetadata { .. }
             | GroupRecord::Share { .. }

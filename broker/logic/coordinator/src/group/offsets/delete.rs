@@ -9,9 +9,9 @@ use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use milena_metadata::image::MetadataDelta;
 
 use super::{Committed, Key, Offsets};
-use crate::group::GroupShard;
 use crate::group::record::GroupRecord;
 use crate::group::request::GroupReply;
+use crate::group::{GroupMoment, GroupShard};
 use crate::shard::Outcome;
 
 /// Handles OffsetDelete. It fails for a subscribed topic, and succeeds for an offset that does not exist.
@@ -48,24 +48,34 @@ pub(in crate::group) fn delete(shard: &GroupShard, request: &OffsetDeleteRequest
     Outcome { records, ..reply(response) }
 }
 
-/// Deletes the committed and the pending offsets of deleted topics.
-pub(in crate::group) fn on_image(shard: &GroupShard, delta: &MetadataDelta) -> Outcome<GroupShard> {
+/// Deletes the committed and the pending offsets of deleted topics. It copies those of kept topics first.
+pub(in crate::group) fn on_image(
+    shard: &GroupShard,
+    at: GroupMoment<'_>,
+    delta: &MetadataDelta,
+) -> Outcome<GroupShard> {
     let offsets = &shard.offsets;
     let deleted = delta.topics.deleted.values();
     let deleted: BTreeMap<_, _> =
         deleted.filter_map(|topic| Some((offsets.topics.find(&topic.name)?, topic.id))).collect();
-    if deleted.is_empty() {
-        return Outcome::default();
+
+    let mut records = Vec::new();
+    if !delta.deleted_entries.is_empty() || !delta.topics.deleted.is_empty() {
+        records.extend(offsets.kept.tombstones(at.image));
     }
-    let records = offsets
-        .tombstones_where(|key, offset| deleted.get(&key.topic).is_some_and(|topic_id| offset.is_for(*topic_id)));
+    if !deleted.is_empty() {
+        records.extend(offsets.copies(at));
+        records.extend(
+            offsets.tombstones_where(|key, offset| deleted.get(&key.topic).is_some_and(|id| offset.is_for(*id))),
+        );
+    }
     Outcome { records, is_divisible: true, ..Outcome::default() }
 }
 
 impl Offsets {
     /// A tombstone deletes a key's committed offset and all its pending ones. So it is written only if `is_gone` holds
     /// for all of them.
-    fn tombstones_where(&self, is_gone: impl Fn(Key, &Committed) -> bool) -> Vec<GroupRecord> {
+    pub(super) fn tombstones_where(&self, is_gone: impl Fn(Key, &Committed) -> bool) -> Vec<GroupRecord> {
         let all = || self.committed.iter().chain(self.pending.iter());
         let mut gone: BTreeSet<Key> =
             all().filter(|(key, offset)| is_gone(**key, offset)).map(|(key, _)| *key).collect();

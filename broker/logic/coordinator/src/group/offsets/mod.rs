@@ -10,6 +10,7 @@ mod commit;
 mod copy;
 mod delete;
 mod fetch;
+mod kept;
 mod names;
 mod pending;
 mod retention;
@@ -29,6 +30,7 @@ use uuid::Uuid;
 use super::record::{GroupRecord, OffsetCommitValue};
 use crate::shard::{Millis, ProducerIdAndEpoch, RecordContext};
 use crate::weight::{Weigh, fits};
+use kept::Kept;
 use names::{NameId, Names};
 use pending::Pending;
 use transacted::Transacted;
@@ -38,6 +40,7 @@ pub(super) use commit::{commit, commit_in_transaction};
 pub(super) use copy::copy;
 pub(super) use delete::{delete, on_image};
 pub(super) use fetch::fetch;
+pub(super) use kept::{after_load, keep_overwritten, list_kept, restore_kept};
 pub(super) use retention::{expire, loaded};
 
 /// All committed offsets of a shard.
@@ -47,6 +50,7 @@ pub struct Offsets {
     topics: Names,
     committed: BTreeMap<Key, Committed>,
     pending: Pending,
+    kept: Kept,
     unreplicated: Unreplicated,
     transacted: Transacted,
     /// Bytes of all committed and pending offsets, without their names.
@@ -106,7 +110,7 @@ impl Committed {
 
 impl Weigh for Offsets {
     fn weight(&self) -> usize {
-        self.weight + self.groups.weight() + self.topics.weight()
+        self.weight + self.groups.weight() + self.topics.weight() + self.kept.weight()
     }
 }
 
@@ -115,7 +119,8 @@ impl Offsets {
     pub(super) fn recount(&self) -> usize {
         let offsets = self.committed.values().chain(self.pending.iter().map(|(_, offset)| offset));
         let names = self.groups.iter_after(None).chain(self.topics.iter_after(None));
-        offsets.map(|offset| offset.value.weight()).chain(names.map(|name| names::weight(name))).sum()
+        offsets.map(|offset| offset.value.weight()).chain(names.map(|name| names::weight(name))).sum::<usize>()
+            + self.kept.recount()
     }
 }
 
@@ -146,6 +151,16 @@ impl Offsets {
             self.unreplicated.on_commit(at.offset, key, replaced);
         }
         without_offsets
+    }
+
+    pub(super) fn apply_kept(
+        &mut self,
+        topic_id: Uuid,
+        group: Arc<str>,
+        partition: i32,
+        value: Option<OffsetCommitValue>,
+    ) {
+        self.kept.apply(topic_id, group, partition, value);
     }
 
     /// Topic, partition and offset of each commit of a group.

@@ -28,6 +28,8 @@ const CONSUMER_GROUP_TARGET_ASSIGNMENT_METADATA: i16 = 6;
 const CONSUMER_GROUP_TARGET_ASSIGNMENT_MEMBER: i16 = 7;
 const CONSUMER_GROUP_CURRENT_MEMBER_ASSIGNMENT: i16 = 8;
 const CONSUMER_GROUP_REGULAR_EXPRESSION: i16 = 16;
+/// Far above every type of Kafka.
+const KEPT_OFFSET: i16 = 20_000;
 
 /// From this version on, the values of types 0 to 2 are flexible; all others always were.
 const FIRST_FLEXIBLE: i16 = 4;
@@ -47,6 +49,12 @@ impl CoordinatorRecord for GroupRecord {
         match self {
             Self::OffsetCommit { group, topic, partition, .. } => {
                 write(OFFSET_COMMIT, &[group, topic])?;
+                key.put_i32(*partition);
+                Ok(())
+            }
+            Self::KeptOffset { topic_id, group, partition, .. } => {
+                write(KEPT_OFFSET, &[group])?;
+                key.put_slice(topic_id.as_bytes());
                 key.put_i32(*partition);
                 Ok(())
             }
@@ -87,11 +95,13 @@ impl CoordinatorRecord for GroupRecord {
         }
         match self {
             Self::OffsetCommit { value: Some(value), .. } => value.write(versions.offset_commit, bytes).map(|()| true),
+            Self::KeptOffset { value: Some(value), .. } => value.write(FIRST_FLEXIBLE, bytes).map(|()| true),
             Self::GroupMetadata { value: Some(value), .. } => value.write(bytes).map(|()| true),
             Self::ConsumerGroupMetadata { value, .. } => {
                 flexible(bytes, value.as_ref(), ConsumerGroupMetadataValue::write)
             }
             Self::OffsetCommit { value: None, .. }
+            | Self::KeptOffset { value: None, .. }
             | Self::GroupMetadata { value: None, .. }
             | Self::ConsumerGroupPartitionMetadata { .. } => Ok(false),
             Self::ConsumerGroupMemberMetadata { value, .. } => {
@@ -124,6 +134,12 @@ impl CoordinatorRecord for GroupRecord {
             LEGACY_OFFSET_COMMIT | OFFSET_COMMIT => Self::OffsetCommit {
                 group: key.string()?,
                 topic: key.string()?,
+                partition: key.int32()?,
+                value: read_value(value, 4, OffsetCommitValue::read)?,
+            },
+            KEPT_OFFSET => Self::KeptOffset {
+                group: key.string()?,
+                topic_id: key.uuid()?,
                 partition: key.int32()?,
                 value: read_value(value, 4, OffsetCommitValue::read)?,
             },

@@ -54,6 +54,8 @@ pub enum GroupRecord {
     Share { group: Arc<str>, entry: modern::Entry<share::Share> },
     /// Types 17 and 19 to 23: a streams group.
     Streams { group: Arc<str>, entry: modern::Entry<streams::Streams> },
+    /// Type 20000, which is Milena's own: a group's offset in a deleted topic whose logs are kept.
+    KeptOffset { topic_id: Uuid, group: Arc<str>, partition: i32, value: Option<OffsetCommitValue> },
 }
 
 /// A committed offset.
