@@ -135,6 +135,23 @@ fn a_deleted_topic_comes_back_with_its_offsets_and_its_group() {
 }
 
 #[test]
+fn a_restore_replaces_a_topic_which_is_then_kept() {
+    let site = Site::with_topic();
+    site.nodes.run("consumer-groups --group g --topic t --reset-offsets --to-offset 1 --execute");
+    site.backup("run");
+    site.produce("t", "c\n");
+    site.refuses("restore --topics t", "--replace");
+    assert!(site.backup("restore --topics t --replace --dry-run").contains("Replace the topic t"));
+    assert_eq!(site.nodes.run("get-offsets --topic t"), "t:0:3\n");
+
+    site.backup("restore --topics t --replace");
+    site.produce("t", "d\n");
+    assert_eq!(site.nodes.run("console-consumer --topic t --group g --max-messages 2"), "b\nd\n");
+    site.nodes.run("topics --undelete --topic t --as newer");
+    assert_eq!(site.consume("newer", 3), "0=a 1=b 2=c ");
+}
+
+#[test]
 fn a_corrupt_chunk_is_found_and_a_full_run_replaces_it() {
     let site = Site::with_topic();
     site.backup("run");

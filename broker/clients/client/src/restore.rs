@@ -20,12 +20,14 @@ use std::{
 };
 
 use bytes::Bytes;
+pub use milena_metadata::deleted::Replaced;
 use milena_mirror::restore::space::Disk;
 use milena_mirror::restore::{DELAYED, Entry, Request, Step, check_end, decode_disks, padding};
 pub use milena_mirror::restore::{NewTopic, State, Status, Target};
 use tokio::time::{Instant, sleep};
+use uuid::Uuid;
 
-use crate::client::{Client, Error, Outcome, ResponseError};
+use crate::client::{Client, Error, Outcome, ResponseError, To};
 use calls::{Call, call_any, call_leaders, content, encode, invalid, unreadable};
 
 /// Batches for one partition.
@@ -77,6 +79,58 @@ pub async fn plan(client: &mut Client, topics: &[NewTopic]) -> Result<Vec<Outcom
 /// permission is missing, or the cluster does not accept its replication factor or a config of retention or compaction.
 pub async fn begin(client: &mut Client, topics: &[NewTopic]) -> Result<Vec<Outcome<Status>>, Error> {
     call_any(client, topics, Request::Begin).await
+}
+
+/// As [`plan`], for [`begin_replacing`].
+///
+/// # Errors
+/// As [`begin_replacing`].
+pub async fn plan_replacing(
+    client: &mut Client,
+    topics: &[NewTopic],
+    replaced: &BTreeMap<String, Replaced>,
+) -> Result<Vec<Outcome<Status>>, Error> {
+    let request = |topic: NewTopic| match replaced.get(&topic.name) {
+        Some(&replaced) => Request::Replace { topic, replaced, validate_only: true },
+        None => Request::Plan(topic),
+    };
+    call_any(client, topics, request).await
+}
+
+/// As [`begin`], and deletes the topic that `replaced` has for a name in the same change.
+///
+/// # Errors
+/// As [`begin`]. A single topic also fails without Delete on it, or if the replaced topic would be lost against the
+/// caller's will.
+pub async fn begin_replacing(
+    client: &mut Client,
+    topics: &[NewTopic],
+    replaced: &BTreeMap<String, Replaced>,
+) -> Result<Vec<Outcome<Status>>, Error> {
+    let request = |topic: NewTopic| match replaced.get(&topic.name) {
+        Some(&replaced) => Request::Replace { topic, replaced, validate_only: false },
+        None => Request::Begin(topic),
+    };
+    let outcomes = call_any(client, topics, request).await?;
+
+    // A coordinator with old metadata would accept offsets for the replaced topic, and then delete them.
+    let begun = topics.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
+    let gone: BTreeSet<Uuid> = begun.filter_map(|(topic, _)| Some(replaced.get(&topic.name)?.topic_id)).collect();
+    if !gone.is_empty() {
+        Box::pin(client.operation("metadata", async |client| check_gone(client, &gone).await)).await?;
+    }
+    Ok(outcomes)
+}
+
+/// Fails with a retriable error while a running broker has one of these topics.
+async fn check_gone(client: &mut Client, topic_ids: &BTreeSet<Uuid>) -> Result<(), Error> {
+    for broker in client.running_nodes().await?.into_keys() {
+        if client.metadata_on(To::Node(broker)).await?.topics.iter().any(|topic| topic_ids.contains(&topic.topic_id)) {
+            let message = format!("Broker {broker} still has a replaced topic.");
+            return Err(Error::new(ResponseError::RequestTimedOut, Some(&message)));
+        }
+    }
+    Ok(())
 }
 
 /// The disks of each running broker, with the replicas of all unfinished restores.

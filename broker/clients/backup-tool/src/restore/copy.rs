@@ -35,7 +35,8 @@ pub(super) async fn create(topics: &mut [PlannedTopic], client: &mut Client) -> 
     for (number, batch) in topics.chunks_mut(TOPICS_MAX).enumerate() {
         progress.show(|| format!("Created {} of {count} topics.", number * TOPICS_MAX));
         let wanted: Vec<_> = batch.iter().map(|topic| topic.new.clone()).collect();
-        let statuses = restore::begin(client, &wanted).await?;
+        let replaced = batch.iter().filter_map(|topic| Some((topic.new.name.clone(), topic.replaced?))).collect();
+        let statuses = restore::begin_replacing(client, &wanted, &replaced).await?;
         for (topic, status) in batch.iter_mut().zip(statuses) {
             let planned = std::mem::replace(&mut topic.status, status?).state;
             // Consumers may have committed since then, so the planned offsets are no longer safe.

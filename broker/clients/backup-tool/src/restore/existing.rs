@@ -80,6 +80,10 @@ impl Existing<'_> {
         if options.topics.is_empty() && (self.are_restored || self.topics.iter().any(is_original)) {
             return error.line("To replace topics, select them with --topics.");
         }
+        // A restore never replaces its own topic.
+        if origin.is_empty() {
+            error = error.line("With --topics, --replace deletes and restores in one step.");
+        }
         error = error.line(format_args!(
             "To replace the {subject}, first stop all producers and consumers: a running client creates a deleted topic \
              again. The deletion removes all present records, including those written after the point:"

@@ -31,6 +31,12 @@ pub(crate) struct Options {
     /// Give the one selected topic this name
     #[arg(long = "as", value_name = "topic", requires = "topics", conflicts_with_all = ["acls", "schemas"])]
     pub(super) new_name: Option<String>,
+    /// Delete each selected topic that exists, in the same step; "milena topics --undelete" can bring it back
+    #[arg(long, requires = "topics", conflicts_with = "only")]
+    pub(super) replace: bool,
+    /// Go on although a replaced topic cannot be kept
+    #[arg(long, requires = "replace")]
+    pub(super) accept_not_kept: bool,
     /// The groups whose offsets are restored, as regular expressions; by default all
     #[arg(long, value_name = "regex,…", value_delimiter = ',')]
     pub(super) groups: Vec<String>,
@@ -111,6 +117,8 @@ impl Options {
             .optional("--replication-factor", self.replication_factor)
             .list("--only", &parts);
         let flags = [
+            ("--replace", self.replace),
+            ("--accept-not-kept", self.accept_not_kept),
             ("--no-groups", self.no_groups),
             ("--acls", self.acls),
             ("--no-acls", self.no_acls),
@@ -135,6 +143,8 @@ impl Options {
     pub(super) fn with_only(&self, parts: &[Part]) -> Self {
         Self {
             only: parts.to_vec(),
+            replace: false,
+            accept_not_kept: false,
             no_groups: false,
             acls: false,
             no_acls: false,

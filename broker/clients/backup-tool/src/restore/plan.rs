@@ -6,8 +6,8 @@ use milena_backup::catalog::{Catalog, Point};
 use milena_backup::manifest::{Manifest, Topic};
 use milena_backup::object::Name;
 use milena_backup::restore::{NO_LIMIT, Replay};
-use milena_client::restore::{self, NewTopic, State, Status, Target};
-use milena_client::{Client, ResponseError};
+use milena_client::restore::{self, NewTopic, Replaced, State, Status, Target};
+use milena_client::{Client, Outcome, ResponseError};
 use milena_mirror::validation;
 use milena_utils::text::{counted, size};
 
@@ -45,6 +45,8 @@ pub(super) struct PlannedTopic {
     pub(super) saved: Topic,
     pub(super) new: NewTopic,
     pub(super) status: Status,
+    /// The topic that has the name now, with `--replace`.
+    pub(super) replaced: Option<Replaced>,
     pub(super) replay: Replay,
     pub(super) has_schemas: bool,
     /// The retention keys that are -1 for now, with their saved values. `None` stands for the cluster's default.
@@ -118,8 +120,9 @@ impl Plan {
 
     pub(super) fn show(&self) {
         show_point(self.name, &self.point);
-        for PlannedTopic { saved, new, status, replay, .. } in &self.topics {
+        for PlannedTopic { saved, new, status, replaced, replay, .. } in &self.topics {
             let action = match status.state {
+                State::Absent if replaced.is_some() => "Replace",
                 State::Absent => "Create",
                 State::Restoring | State::Finishing => "Continue",
                 State::Finished => "Keep",
@@ -163,7 +166,11 @@ async fn plan_topics(
         }
     });
     let bare: Vec<NewTopic> = bare.collect();
-    let statuses = restore::plan(client, &bare).await?;
+    let mut statuses = restore::plan(client, &bare).await?;
+    let replaced = Box::pin(replaced(options, &wanted, &statuses, client)).await?;
+    if !replaced.is_empty() {
+        statuses = restore::plan_replacing(client, &bare, &replaced).await?;
+    }
 
     let (mut topics, mut existing) = (Vec::new(), Vec::new());
     for ((topic, mut new), status) in wanted.into_iter().zip(bare).zip(statuses) {
@@ -179,7 +186,8 @@ async fn plan_topics(
         let configs = replay.configs(&saved, &status.configs, now());
         new.configs = configs.values;
         let (saved_name, suspended) = (saved_name.to_owned(), configs.suspended);
-        topics.push(PlannedTopic { saved_name, saved, new, status, replay, has_schemas, suspended });
+        let replaced = replaced.get(&new.name).copied();
+        topics.push(PlannedTopic { saved_name, saved, new, status, replaced, replay, has_schemas, suspended });
     }
     if !existing.is_empty() {
         let has_others = topics.iter().any(|topic| !topic.has_schemas && topic.status.state != State::Finished);
@@ -190,13 +198,34 @@ async fn plan_topics(
     let absent: Vec<&mut PlannedTopic> =
         topics.iter_mut().filter(|topic| topic.status.state == State::Absent).collect();
     let configured: Vec<NewTopic> = absent.iter().map(|topic| topic.new.clone()).collect();
-    for (topic, status) in absent.into_iter().zip(restore::plan(client, &configured).await?) {
+    for (topic, status) in absent.into_iter().zip(restore::plan_replacing(client, &configured, &replaced).await?) {
         topic.status = status.map_err(|error| refusal(error, topic.has_schemas))?;
     }
     for topic in &mut topics {
         topic.check_configs(options)?;
     }
     Ok(topics)
+}
+
+/// The topics that `--replace` deletes, by name: those that this restore has not created, except that of the schemas.
+async fn replaced(
+    options: &Options,
+    wanted: &[Wanted<'_>],
+    statuses: &[Outcome<Status>],
+    client: &mut Client,
+) -> Result<BTreeMap<String, Replaced>, Error> {
+    let exists = |status: &Outcome<Status>| status.as_ref().is_err_and(|it| it.is(ResponseError::TopicAlreadyExists));
+    let taken = wanted.iter().zip(statuses).filter(|(topic, status)| !topic.has_schemas && exists(status));
+    let names: Vec<&str> = taken.map(|(topic, _)| topic.name).collect();
+    if !options.replace || names.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let present = client.operation("metadata", async |client| client.topics(Some(&names), false).await).await?;
+    let may_be_lost = options.accept_not_kept;
+    Ok(present
+        .into_iter()
+        .filter_map(|(name, it)| Some((name, Replaced { topic_id: it.ok()?.id, may_be_lost })))
+        .collect())
 }
 
 fn refusal(error: milena_client::Error, has_schemas: bool) -> Error {

@@ -87,7 +87,7 @@ impl Attempt {
 pub(super) async fn call_any(
     client: &mut Client,
     topics: &[NewTopic],
-    request: fn(NewTopic) -> Request<'static>,
+    request: impl Fn(NewTopic) -> Request<'static>,
 ) -> Result<Vec<Outcome<Status>>, Error> {
     let mut outcomes = BTreeMap::<usize, Outcome<Status>>::new();
     for batch in batches(topics.iter().map(|topic| topic.partitions.max(0) as usize)) {

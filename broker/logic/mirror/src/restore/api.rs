@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use bytes::BytesMut;
 use kafka_protocol::ResponseError;
+use milena_metadata::deleted::Replaced;
 use milena_protocol::wire::{Encoding, Reader, WireError, Writer};
 use milena_protocol::{Offset, TopicIdPartition};
 use uuid::Uuid;
@@ -93,6 +94,8 @@ pub enum Request<'a> {
     Plan(NewTopic),
     /// Creates the topic, unless the same restore has created it.
     Begin(NewTopic),
+    /// As `Begin` or `Plan`, and deletes the topic that has the name in the same change. Also needs Delete for it.
+    Replace { topic: NewTopic, replaced: Replaced, validate_only: bool },
     /// Asks the leader of some partitions for a step.
     Leader { target: Target, step: Step, timeout_ms: i32, entries: Vec<Entry<'a>> },
     /// Requests that each name a topic. The broker serves them concurrently, so the controller commits their changes
@@ -145,6 +148,7 @@ impl<'a> Request<'a> {
         match self {
             Self::Plan(NewTopic { name, .. })
             | Self::Begin(NewTopic { name, .. })
+            | Self::Replace { topic: NewTopic { name, .. }, .. }
             | Self::Leader { target: Target { name, .. }, .. } => Some(name),
             Self::ListUnfinished
             | Self::ListCopied
@@ -184,11 +188,14 @@ impl<'a> Request<'a> {
             }
             Self::Plan(topic) | Self::Begin(topic) => {
                 writer.int8(if matches!(self, Self::Plan(_)) { 1 } else { 2 });
-                writer.string(&topic.name);
-                writer.uuid(topic.restore_id);
-                writer.int32(topic.partitions);
-                writer.int16(topic.replication_factor);
-                writer.array(&topic.configs, write_pair);
+                write_new_topic(writer, topic);
+            }
+            Self::Replace { topic, replaced, validate_only } => {
+                writer.int8(8);
+                write_new_topic(writer, topic);
+                writer.uuid(replaced.topic_id);
+                writer.int8(replaced.may_be_lost.into());
+                writer.int8((*validate_only).into());
             }
             Self::Leader { target, step, timeout_ms, entries } => {
                 writer.int8(3);
@@ -242,6 +249,13 @@ impl<'a> Request<'a> {
                 let entries = read_array(reader, PARTITIONS_MAX, read_entry).ok()?;
                 let partitions = entries.len();
                 Some((Self::Leader { target, step, timeout_ms, entries }, partitions))
+            }
+            8 => {
+                let topic = read_new_topic(reader).ok()?;
+                let replaced = Replaced { topic_id: reader.uuid().ok()?, may_be_lost: reader.int8().ok()? != 0 };
+                let validate_only = reader.int8().ok()? != 0;
+                let partitions = topic.partitions.max(0) as usize;
+                Some((Self::Replace { topic, replaced, validate_only }, partitions))
             }
             _ => None,
         }
@@ -328,6 +342,14 @@ fn encoded(write: impl FnOnce(&mut Writer<'_>)) -> Vec<u8> {
 fn write_pair(writer: &mut Writer<'_>, (key, value): (&String, &String)) {
     writer.string(key);
     writer.string(value);
+}
+
+fn write_new_topic(writer: &mut Writer<'_>, topic: &NewTopic) {
+    writer.string(&topic.name);
+    writer.uuid(topic.restore_id);
+    writer.int32(topic.partitions);
+    writer.int16(topic.replication_factor);
+    writer.array(&topic.configs, write_pair);
 }
 
 fn read_new_topic(reader: &mut Reader<'_>) -> Result<NewTopic, WireError> {

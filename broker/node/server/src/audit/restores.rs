@@ -16,6 +16,8 @@ pub(crate) struct RestoreStep {
 
 enum Kind {
     Begin,
+    /// With the id of the replaced topic.
+    Replace(Uuid),
     /// Each partition, and the end of its saved batches.
     Finish(Vec<(i32, i64)>),
     /// Only a denial is written.
@@ -27,6 +29,9 @@ impl RestoreStep {
     pub(crate) fn of(request: Request<'_>) -> Option<Self> {
         let (topic, restore_id, kind) = match request {
             Request::Begin(topic) => (topic.name, topic.restore_id, Kind::Begin),
+            Request::Replace { topic, replaced, validate_only: false } => {
+                (topic.name, topic.restore_id, Kind::Replace(replaced.topic_id))
+            }
             Request::Leader { target, step: Step::Append, .. } => (target.name, target.restore_id, Kind::Append),
             Request::Leader { target, step: Step::Finish, entries, .. } => {
                 let ends = entries.iter().map(|entry| (entry.partition, entry.at)).collect();
@@ -38,6 +43,7 @@ impl RestoreStep {
             | Request::DescribeDisks(_)
             | Request::Batch(_)
             | Request::Plan(_)
+            | Request::Replace { validate_only: true, .. }
             | Request::Leader { step: Step::Positions, .. } => return None,
         };
         Some(Self { topic, restore_id, kind })
@@ -45,7 +51,7 @@ impl RestoreStep {
 
     pub(crate) fn action(&self) -> &'static str {
         match self.kind {
-            Kind::Begin => "BeginRestore",
+            Kind::Begin | Kind::Replace(_) => "BeginRestore",
             Kind::Finish(_) => "FinishRestore",
             Kind::Append => "AppendRestore",
         }
@@ -67,6 +73,14 @@ impl Audited for RestoreStep {
                     fields.extend(created(audit, &self.topic).unwrap_or_default());
                 }
                 before.is_some()
+            }
+            Kind::Replace(replaced) => {
+                fields.push(Field::added("replaced_topic_id", kafka_uuid::encode(*replaced)));
+                let is_first = before.is_none_or(|topic| topic.id == *replaced);
+                if outcome == Outcome::SUCCESS && is_first {
+                    fields.extend(created(audit, &self.topic).unwrap_or_default());
+                }
+                !is_first
             }
             Kind::Finish(ends) => {
                 if outcome == Outcome::SUCCESS {

@@ -2,7 +2,7 @@
 //!
 //! Order of checks: the body, Create on the cluster or the topic, Write on the topic, whether the broker is joined, the restore's id.
 //! Every step needs both permissions, because saved batches may hold markers and any producer's id. Each topic of a batch is
-//! checked by itself.
+//! checked by itself. To replace a topic, the client also needs Delete on the cluster or the topic.
 
 mod leader;
 mod space;
@@ -15,8 +15,9 @@ use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use milena_metadata::acl::AclOperation::{ClusterAction, Create, Describe, Write};
+use milena_metadata::acl::AclOperation::{ClusterAction, Create, Delete, Describe, Write};
 use milena_metadata::decide::Call;
+use milena_metadata::deleted::{DeletedChange, Replaced};
 use milena_metadata::image::ConfigMap;
 use milena_metadata::mirror::{ChangeMirror, MirrorChange, MirrorOutcome, MirroredTopic, RESTORE, RestoredTopic};
 use milena_metadata::quota::QuotaClient;
@@ -26,8 +27,8 @@ use milena_mirror::restore::space::TIERING;
 use milena_mirror::restore::{NewTopic, Request, Response, State, Status, Step, encode_batch, encode_disks};
 
 use super::permission::{OnCluster, OnTopic};
-use super::throttling;
 use super::wire::text;
+use super::{deleted_topics, throttling};
 use crate::handlers::context::Context;
 use crate::node::Node;
 use crate::registry_topic;
@@ -94,7 +95,7 @@ async fn serve(
     admission: Result<(), Failure>,
 ) -> Result<Vec<u8>, Failure> {
     admission?;
-    let validate_only = matches!(request, Request::Plan(_));
+    let validate_only = matches!(request, Request::Plan(_) | Request::Replace { validate_only: true, .. });
     let response = match request {
         Request::ListUnfinished => list(context, |topic| topic.restore_id.is_some()),
         Request::ListCopied => list(context, |_| true),
@@ -107,7 +108,12 @@ async fn serve(
             return Ok(encode_disks(&space::disks(context.node, &topic_ids).await));
         }
         Request::Plan(topic) | Request::Begin(topic) => {
-            Response { status: Box::pin(begin(context, topic, validate_only)).await?, ..Response::default() }
+            Response { status: Box::pin(begin(context, topic, None, validate_only)).await?, ..Response::default() }
+        }
+        Request::Replace { topic, replaced, .. } => {
+            admit_replacement(context, &topic, replaced)?;
+            let status = Box::pin(begin(context, topic, Some(replaced), validate_only)).await?;
+            Response { status, ..Response::default() }
         }
         Request::Leader { target, step, timeout_ms, entries } => {
             Box::pin(leader::serve(context.node, &target, step, timeout_ms, &entries)).await?
@@ -145,6 +151,31 @@ fn admit(context: &Context<'_>, topic: &str) -> Result<(), Failure> {
     Ok(())
 }
 
+/// The checks of DeleteTopics, and those that only a broker can make.
+fn admit_replacement(context: &Context<'_>, topic: &NewTopic, replaced: Replaced) -> Result<(), Failure> {
+    let (node, image, name) = (context.node, context.node.image(), &topic.name);
+    if !OnCluster::listed(Delete).allows(context) {
+        let message = format!("To replace the topic {name:.249}, you need the permission Delete on it.");
+        OnTopic::listed(Delete).check(context, name).map_err(|error| Failure::new(error, message))?;
+    }
+
+    if !image.features.keeps_deleted_topics() {
+        let message = "A restore can replace a topic only from milena.version 10. Delete the topic first.";
+        return Err(Failure::new(ResponseError::UnsupportedVersion, message));
+    }
+    if !node.settings().delete_topic_enable {
+        return Err(Failure::new(ResponseError::TopicDeletionDisabled, ""));
+    }
+    if node.protects_topic(name) {
+        return Err(Failure::new(registry_topic::REFUSED, registry_topic::PROTECTED));
+    }
+    if image.mirrors.restore_id(replaced.topic_id) == Some(topic.restore_id) {
+        let message = format!("This restore has created the topic {name:.249}, so it does not replace it.");
+        return Err(Failure::new(ResponseError::TopicAlreadyExists, message));
+    }
+    Ok(())
+}
+
 /// Lists the wanted topics among those that are not stopped.
 fn list(context: &Context<'_>, is_wanted: fn(&MirroredTopic) -> bool) -> Response {
     let image = context.node.image();
@@ -159,7 +190,12 @@ fn visible<'a>(context: &Context<'_>, names: impl Iterator<Item = &'a str>) -> R
     Response { topics: names.into_iter().map(str::to_owned).collect(), ..Response::default() }
 }
 
-async fn begin(context: &Context<'_>, mut topic: NewTopic, validate_only: bool) -> Result<Status, Failure> {
+async fn begin(
+    context: &Context<'_>,
+    mut topic: NewTopic,
+    replaced: Option<Replaced>,
+    validate_only: bool,
+) -> Result<Status, Failure> {
     let node = context.node;
     if node.protects_topic(&topic.name) {
         complete_schema_topic(node, &mut topic)?;
@@ -174,7 +210,14 @@ async fn begin(context: &Context<'_>, mut topic: NewTopic, validate_only: bool) 
         validate_only,
     };
     let payer = if validate_only { None } else { throttling::mutation_payer(context) };
-    let refused_configs = submit(node, MirrorChange::Restore(wanted), payer).await?.refused;
+    let change = match replaced {
+        Some(replaced) => MirrorChange::Deleted(DeletedChange::Replace { replaced, topic: wanted }),
+        None => MirrorChange::Restore(wanted),
+    };
+    let refused_configs = submit(node, change, payer).await?.refused;
+    if !validate_only && let Some(replaced) = replaced {
+        Box::pin(deleted_topics::attribute(context, vec![replaced.topic_id])).await;
+    }
 
     let image = node.image();
     let restored = image.topics.by_name(&name).and_then(|topic| Some((topic.id, image.mirrors.topic(topic.id)?)));
