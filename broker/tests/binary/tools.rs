@@ -251,3 +251,69 @@ fn each_record_of_an_internal_topic_is_printed_on_its_own_line() {
     let offset = |line| serde_json::from_str::<Value>(line).unwrap()["value"]["data"]["offset"].clone();
     assert_eq!(printed.lines().take(2).map(offset).collect::<Value>(), json!([1, 2]));
 }
+
+#[test]
+fn a_deleted_topic_is_listed_undeleted_and_purged() {
+    let (node, lines) = node_with_numbers();
+    let refusal = |words: &str| {
+        let ran = node.try_run(words);
+        assert_eq!(ran.code, Some(1), "{ran:?}");
+        ran.stdout + &ran.stderr
+    };
+    let kept_ids = || -> Vec<String> {
+        let listed = node.run("topics --list-deleted");
+        let kept = listed.lines().skip(1).filter(|line| !line.contains("not kept"));
+        kept.map(|line| line.split_whitespace().nth(1).unwrap().to_owned()).collect()
+    };
+    assert_eq!(node.run(&format!("{CONSUME} 2")), "0\n1\n");
+    assert!(refusal("topics --delete --topic t --dry-run").contains("can't be used with"));
+    node.run("topics --delete --topic t");
+    let old = kept_ids().remove(0);
+
+    // A second topic with the name is deleted, and a third exists.
+    for words in ["--create", "--delete", "--create"] {
+        node.run(&format!("topics {words} --topic t"));
+    }
+    let several = refusal("topics --undelete --topic t");
+    assert!(several.contains("--topic-id") && several.contains(&old), "{several}");
+    let undelete = format!("topics --undelete --topic t --topic-id {old}");
+    assert!(refusal(&undelete).contains("--replace"));
+    node.run(&format!("{undelete} --replace --dry-run"));
+    assert_eq!(node.run("get-offsets --topic t"), "t:0:0\n");
+    assert!(node.run(&format!("{undelete} --replace")).ends_with("\nUndeleted topic t.\n"));
+    assert_eq!(node.run(&format!("{CONSUME} 198")), lines["0\n1\n".len()..]);
+
+    let newer = kept_ids();
+    assert_eq!(newer.len(), 2, "the replaced topic is kept in turn");
+    for id in &newer {
+        let purge = format!("topics --purge --topic t --topic-id {id}");
+        node.run(&format!("{purge} --dry-run"));
+        assert!(kept_ids().contains(id));
+        assert!(node.run(&purge).ends_with("\nPurged topic t.\n"));
+    }
+    assert!(kept_ids().is_empty());
+}
+
+#[test]
+fn the_tools_say_which_changes_remove_records() {
+    let (node, _) = node_with_numbers();
+    let says_bytes = |words: &str| {
+        let ran = node.try_run(words);
+        assert_eq!(ran.code, Some(0), "{ran:?}");
+        ran.stderr.contains("permanently removes at least")
+    };
+    assert!(!says_bytes("configs --alter --topic t --add-config retention.bytes=1000000"));
+
+    node.run("topics --create --topic u");
+    run(node.command("console-producer --topic u").stdin(File::open(node.dir().join("input")).unwrap()));
+    let file = node.dir().join("offsets.json");
+    for (offset, expected) in [(0, false), (-1, true)] {
+        fs::write(&file, json!({"partitions": [{"topic": "u", "partition": 0, "offset": offset}]}).to_string())
+            .unwrap();
+        assert_eq!(says_bytes(&format!("delete-records --offset-json-file {}", file.display())), expected);
+    }
+
+    // Only the broker knows the default of a removed key.
+    node.run("configs --alter --broker-defaults --add-config log.retention.bytes=0");
+    assert!(says_bytes("configs --alter --topic t --delete-config retention.bytes"));
+}

@@ -17,6 +17,7 @@ mod client;
 pub mod configs;
 pub mod consumer;
 pub mod defaults;
+pub mod deleted_topics;
 pub mod features;
 pub mod fetch;
 mod group_kind;

@@ -237,6 +237,10 @@ fn deletions(nodes: &Nodes, browser: &mut Browser) {
 
     act(browser, "Delete topic", &[("confirm", "retry")]);
     until_output(nodes, "topics --list", "retry", false);
+
+    browser.follow("main a", "Deleted topics");
+    act(browser, "Undelete", &[("as", "returned"), ("confirm", "returned")]);
+    assert_eq!(consume(nodes, "returned"), "0 k filler \n");
 }
 
 fn security(nodes: &Nodes, browser: &mut Browser) {

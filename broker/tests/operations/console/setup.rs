@@ -85,7 +85,7 @@ pub(crate) const PARAMETERS: &str = "name=orders&id=readers&partition=0&offset=0
 pub(crate) type Change = (&'static str, &'static [(&'static str, &'static str)]);
 
 /// The actions that succeed in this order on one node.
-pub(crate) const CHANGES: [Change; 18] = [
+pub(crate) const CHANGES: [Change; 19] = [
     ("create-topic", &[("topic", "new")]),
     ("configure-topic", &[("key", "retention.ms"), ("value", "999999999"), ("confirm", "orders")]),
     ("add-partitions", &[("total", "2"), ("confirm", "orders")]),
@@ -95,6 +95,7 @@ pub(crate) const CHANGES: [Change; 18] = [
     ("delete-group", &[("confirm", "readers")]),
     ("delete-records", &[("confirm", "orders")]),
     ("delete-topic", &[("confirm", "orders")]),
+    ("undelete-topic", &[("confirm", "orders")]),
     ("set-user", &[("user", "dave"), ("password", "daves-password")]),
     ("delete-user", &[("confirm", "carol")]),
     ("create-acl", &[("principal", "User:dave"), ("resource", "x")]),

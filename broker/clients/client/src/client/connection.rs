@@ -26,10 +26,11 @@ impl Connection {
         self.0.is_usable()
     }
 
-    /// Whether the server has all of Milena's own requests. Apache Kafka supports no `milena.version`. Releases below
-    /// level 8 close the connection instead of responding, and a backup must still read them before their upgrade.
-    pub(super) fn has_own_requests(&self) -> bool {
-        self.0.milena_version() >= 8
+    /// Whether the server has this request of Milena's own. Apache Kafka supports no `milena.version`. Earlier releases
+    /// close the connection instead of responding, and a backup must still read them before their upgrade.
+    pub(super) fn has_own_request(&self, key: i16) -> bool {
+        let level = if key == milena_mirror::undelete::api::KEY { 10 } else { 8 };
+        self.0.milena_version() >= level
     }
 
     /// Requests the server's API versions and features.

@@ -85,7 +85,7 @@ impl OwnRequest {
     }
 
     async fn send(&self, connection: &mut Connection) -> Reply {
-        if !connection.has_own_requests() {
+        if !connection.has_own_request(self.key) {
             return Ok(None);
         }
         connection.call_own(self.key, &self.body, self.time).await.map(Some)

@@ -3,10 +3,10 @@
 use std::sync::LazyLock;
 
 use maud::{Markup, html};
-use milena_client::{configs::Config, text};
+use milena_client::{configs::Config, deleted_topics::config_removal, text};
 use regex::Regex;
 
-use super::Outcome;
+use super::{Outcome, deleted_topics::removed_bytes};
 use crate::{
     form::Form,
     kafka::configs::{DEFAULT_SOURCE, Owner, alter, describe},
@@ -74,12 +74,16 @@ async fn change(visit: &Visit<'_>, owner: Owner<'_>, (kind, name): (&str, &str),
     let is_set = form.choice("change", "Change", [("set", "Set this value"), ("remove", "Use the default")]) == "set";
     let new = is_set.then(|| new.trim());
     let can_delete = RETENTION_KEYS.iter().any(|ending| key.ends_with(ending));
+    let removed = match (owner, config_removal([(key, new)])) {
+        (Owner::Topic(topic), Some(removal)) => Box::pin(removed_bytes(visit, topic, removal)).await,
+        _ => Markup::default(),
+    };
     form.effect(html! {
         p { "Now: " (value(&config)) }
         @if let Some(new) = new { p { "New: " (value(&config.clone().with_value(Some(text(new))))) } }
         p.faint { (documentation(&config)) }
         @if can_delete {
-            p.notice.bad { "The broker permanently deletes the records that the new setting no longer retains." }
+            p.notice.bad { "The broker permanently deletes the records that the new setting no longer retains." (removed) }
         }
     });
     if can_delete || matches!(owner, Owner::Broker(_)) {

@@ -6,6 +6,7 @@ mod clients;
 mod configs;
 mod connectors;
 mod dead_letters;
+mod deleted_topics;
 mod encoding;
 mod group_actions;
 mod groups;
@@ -52,6 +53,7 @@ const PAGES: &[(&str, Handler)] = routes! {
     "search" => search::show,
     "topics" => topics::show,
     "topic" => topic::show,
+    "deleted-topics" => deleted_topics::list,
     "tail" => records::tail,
     "export" => records::export,
     "record" => record::show,
@@ -77,6 +79,7 @@ const ACTIONS: &[(&str, Handler, Auditing)] = routes! {
     "add-partitions" => topic_actions::add_partitions, ByBroker;
     "delete-records" => topic_actions::delete_records, ByBroker;
     "delete-topic" => topic_actions::delete, ByBroker;
+    "undelete-topic" => deleted_topics::undelete, ByBroker;
     "produce" => produce::new, Auditing::None;
     "send-again" => produce::again, Auditing::None;
     "reset-offsets" => group_actions::reset, ByBroker;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join;
 use maud::{Markup, html};
-use milena_client::timestamp;
+use milena_client::{deleted_topics::Removal, timestamp};
 
-use super::Outcome;
+use super::{Outcome, deleted_topics::removed_bytes};
 use crate::{
     form::Form,
     kafka::{
@@ -112,8 +112,9 @@ pub(super) async fn delete_records(visit: &Visit<'_>) -> Outcome {
         @for cut in shown { tr { td { (cut.0) } td.number { (count(*cut.1)) } td.number { (count(lost(*cut))) } } }
     };
     if form.is_valid() {
+        let removed = Box::pin(removed_bytes(visit, name, Removal::Before(cuts.clone().into_iter().collect()))).await;
         form.effect(html! {
-            p.notice.bad { "This permanently deletes " (counted(all, "record")) "." }
+            p.notice.bad { "This permanently deletes " (counted(all, "record")) "." (removed) }
             (view::table(&["Partition", ">New first offset", ">Deleted"], rows, Markup::default())) (more)
         });
         let entries =
@@ -143,9 +144,9 @@ pub(super) async fn delete(visit: &Visit<'_>) -> Outcome {
     let mut form = Form::new(visit, format!("Delete {name}"), link("topic", &[("name", name)]));
     form.effect(html! {
         p.notice.bad {
-            "This permanently deletes " (Text(name)) " with " (counted(topic.partitions.len(), "partition")) ", "
+            "This deletes " (Text(name)) " with " (counted(topic.partitions.len(), "partition")) ", "
             (records.map_or_else(|| "all records".to_owned(), |records| counted(records, "record")))
-            " and the offsets that groups have committed for it."
+            " and the offsets that groups have committed for it. That is permanent, unless the cluster keeps the topic."
         }
     });
     form.depends_on(topic.id);

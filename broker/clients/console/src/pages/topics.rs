@@ -95,8 +95,12 @@ pub(super) async fn show(visit: &Visit<'_>) -> Outcome {
         (view::select(visit, "sort", &[("", "By name"), ("size", "Largest first"), ("rate", "Busiest first")]))
     };
     visit.rights.learn_any_topic(visit.pool()).await;
+    let actions = html! {
+        a.button href="./deleted-topics" { "Deleted topics" }
+        (view::action(visit, "primary", "Create topic", "./create-topic"))
+    };
     let content = html! {
-        (heading(None, "Topics", view::action(visit, "primary", "Create topic", "./create-topic")))
+        (heading(None, "Topics", actions))
         (view::filter(visit, "Filter topics", choices))
         (view::card("", html! { (view::table(&columns, rows, none)) (pager) }))
     };

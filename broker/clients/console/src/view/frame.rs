@@ -16,7 +16,7 @@ const ABSENT_BROKERS_MAX: usize = 5;
 /// The navigation entries: route, label, child routes, and an icon as an SVG path in a 24 by 24 box.
 const SECTIONS: [(&str, &str, &[&str], &str); 8] = [
     ("", "Overview", &["mirrors"], "M3 12h4l3-8 4 16 3-8h4"),
-    ("topics", "Topics", &["topic", "record"], "M12 3l9 5-9 5-9-5zM3 12l9 5 9-5M3 16l9 5 9-5"),
+    ("topics", "Topics", &["topic", "record", "deleted-topics"], "M12 3l9 5-9 5-9-5zM3 12l9 5 9-5M3 16l9 5 9-5"),
     ("subjects", "Schemas", &["subject"], "M6 3h8l5 5v13H6zM14 3v5h5M9 13h7M9 17h7"),
     (
         "groups",
@@ -32,12 +32,13 @@ const SECTIONS: [(&str, &str, &[&str], &str); 8] = [
 ];
 
 /// The message after each action. A link names only the action, so it cannot inject its own text.
-const REPORTS: [(&str, &str); 25] = [
+const REPORTS: [(&str, &str); 26] = [
     ("create-topic", "The topic was created."),
     ("configure-topic", "The config was changed."),
     ("add-partitions", "The partitions were added."),
     ("delete-records", "The records were deleted."),
     ("delete-topic", "The topic was deleted."),
+    ("undelete-topic", "The topic was undeleted."),
     ("produce", "The record was produced."),
     ("send-again", "The record was sent again."),
     ("reset-offsets", "The offsets were reset."),

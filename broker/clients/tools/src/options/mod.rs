@@ -20,9 +20,15 @@ pub struct Opt {
     value: Value,
     /// The text in `--help`.
     pub description: &'static str,
+    may_be_abbreviated: bool,
 }
 
 impl Opt {
+    /// Requires the whole name, so that the abbreviations of Kafka's options stay unique.
+    pub(crate) const fn unabbreviated(self) -> Self {
+        Self { may_be_abbreviated: false, ..self }
+    }
+
     /// Whether the option always takes the next word.
     pub fn needs_value(&self) -> bool {
         matches!(self.value, Value::Required(_))
@@ -40,17 +46,17 @@ enum Value {
 
 /// An option without a value.
 pub(crate) const fn flag(names: &'static [&'static str], description: &'static str) -> Opt {
-    Opt { names, value: Value::None, description }
+    Opt { names, value: Value::None, description, may_be_abbreviated: true }
 }
 
 /// An option with a value.
 pub(crate) const fn value(names: &'static [&'static str], what: &'static str, description: &'static str) -> Opt {
-    Opt { names, value: Value::Required(what), description }
+    Opt { names, value: Value::Required(what), description, may_be_abbreviated: true }
 }
 
 /// An option whose value may be left out.
 pub(crate) const fn optional(names: &'static [&'static str], what: &'static str, description: &'static str) -> Opt {
-    Opt { names, value: Value::Optional(what), description }
+    Opt { names, value: Value::Optional(what), description, may_be_abbreviated: true }
 }
 
 /// `--bootstrap-server`, which nearly every tool has.
@@ -192,7 +198,7 @@ impl Options {
         let exactly = |name: &str| self.known.iter().position(|option| option.names.contains(&name));
         let old = || OLD_NAMES.iter().find(|(old, _)| *old == name).and_then(|(_, new)| exactly(new));
         exactly(name).or_else(old).or_else(|| {
-            let begins = |option: &Opt| option.names[0].starts_with(name);
+            let begins = |option: &Opt| option.may_be_abbreviated && option.names[0].starts_with(name);
             let mut candidates = (0..self.known.len()).filter(|index| !name.is_empty() && begins(&self.known[*index]));
             candidates.next().filter(|_| candidates.next().is_none())
         })

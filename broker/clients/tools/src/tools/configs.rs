@@ -9,8 +9,10 @@ use std::collections::BTreeMap;
 use milena_client::{
     Client, Error,
     configs::{self, Config, Detail, Resource},
+    deleted_topics::{config_removal, removable_bytes},
     groups,
 };
+use milena_utils::text::size;
 
 use crate::{
     end::Unknown,
@@ -86,6 +88,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
                 quotas::alter(&mut client, &entities, &changes).await.map_err(failed)?;
             }
         }
+        ("alter", Kind::Topics) => Box::pin(alter_topic(&mut client, first, &changes, shell)).await.map_err(failed)?,
         ("alter", _) => alter(&mut client, first, &changes).await.map_err(failed)?,
         (_, Kind::Users | Kind::Clients | Kind::Ips) => {
             quotas::print(&quotas::of(&mut client, &entities).await.map_err(failed)?, shell);
@@ -176,6 +179,23 @@ pub(super) async fn alter(client: &mut Client, entity: &Entity, changes: &Change
     let changes: Vec<_> = changes.iter().map(|(key, value)| (key.as_str(), value.as_deref())).collect();
     let attempt = async |client: &mut Client| configs::try_to_alter(client, &resource(entity), &changes).await;
     client.operation("incrementalAlterConfigs", attempt).await?
+}
+
+/// Also says how many bytes the change removes.
+async fn alter_topic(client: &mut Client, entity: &Entity, changes: &Changes, shell: &mut Shell) -> Result<(), Error> {
+    let topic = entity.name.as_deref().unwrap_or_default();
+    let bytes = match config_removal(changes.iter().map(|(key, value)| (key.as_str(), value.as_deref()))) {
+        Some(removal) => removable_bytes(client, topic, removal).await,
+        None => 0,
+    };
+    alter(client, entity, changes).await?;
+    if bytes > 0 {
+        shell.complain(format_args!(
+            "WARN The next retention check permanently removes at least {} of {topic}.",
+            size(bytes)
+        ));
+    }
+    Ok(())
 }
 
 async fn describe(client: &mut Client, entity: &Entity, all: bool, shell: &mut Shell) -> Result<(), Error> {

@@ -2,7 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use milena_client::{Client, TopicPartition, topics::delete_records};
+use milena_client::{
+    Client, TopicPartition, by_topic,
+    deleted_topics::{Removal, removable_bytes},
+    topics::delete_records,
+};
+use milena_utils::text::size;
 
 use crate::{
     json_file::JsonFile,
@@ -22,6 +27,9 @@ pub(super) const OPTIONS: [Opt; 3] = [
     ),
 ];
 
+/// Each estimate may wait for a broker that hangs, so only the first topics get one.
+const ESTIMATED_TOPICS_MAX: usize = 20;
+
 pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), End> {
     let purpose = "This tool helps to delete records of the given partitions down to the specified offset.";
     let options = Options::parse(purpose, &OPTIONS, arguments)?;
@@ -29,6 +37,14 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
     let offsets = offsets(&JsonFile::read(options.required("offset-json-file")?)?)?;
     let mut client = shell.client(&options)?;
     shell.say("Executing records delete operation");
+    for (topic, cuts) in by_topic(&offsets).into_iter().take(ESTIMATED_TOPICS_MAX) {
+        let cuts = cuts.into_iter().map(|(index, offset)| (index, *offset)).collect();
+        let bytes = removable_bytes(&mut client, topic, Removal::Before(cuts)).await;
+        if bytes > 0 {
+            shell.complain(format_args!("WARN The deletion permanently removes at least {} of {topic}.", size(bytes)));
+        }
+    }
+
     let mut left = offsets;
     let mut done = BTreeMap::new();
     // A retry covers only the partitions that have no result yet.

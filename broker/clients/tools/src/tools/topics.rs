@@ -1,5 +1,6 @@
 //! `kafka-topics.sh` (`org.apache.kafka.tools.TopicCommand`).
 
+mod deleted;
 mod describe;
 
 use milena_client::{
@@ -17,7 +18,7 @@ use crate::{
     topic_filter::{TopicFilter, is_internal},
 };
 
-pub(super) const OPTIONS: [Opt; 24] = [
+pub(super) const OPTIONS: [Opt; 32] = [
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
     flag(&["list"], "List all available topics."),
@@ -25,8 +26,16 @@ pub(super) const OPTIONS: [Opt; 24] = [
     flag(&["delete"], "Delete a topic."),
     flag(&["alter"], "Add partitions to a topic. To change its configs, use kafka-configs."),
     flag(&["describe"], "Show partitions, replicas and configs of topics."),
-    value(&["topic"], "topic", "The topic name. Except with --create, it may be a regular expression."),
-    value(&["topic-id"], "topic-id", "The id of the topic to describe."),
+    flag(&["list-deleted"], "List the deleted topics, and how long the brokers keep them.").unabbreviated(),
+    flag(&["undelete"], "Bring back a deleted topic with its records and group offsets. Repeat it to continue."),
+    flag(&["purge"], "Remove the kept records of a deleted topic permanently.").unabbreviated(),
+    value(&["as"], "topic", "With --undelete: give the topic this name."),
+    flag(&["replace"], "With --undelete: delete the topic that has the name now. It is kept in turn.").unabbreviated(),
+    flag(&["accept-incomplete"], "With --undelete: go on although records may be missing.").unabbreviated(),
+    flag(&["accept-not-kept"], "With --replace: go on although the replaced topic cannot be kept.").unabbreviated(),
+    flag(&["dry-run"], "With --undelete or --purge: print the plan, and change nothing."),
+    value(&["topic"], "topic", "The topic name. With --list, --describe, --alter or --delete, a regular expression."),
+    value(&["topic-id"], "topic-id", "The id of the topic to describe, or of the deleted topic to undelete or purge."),
     value(&["config"], "name=value", "A config of the topic to create. May be repeated."),
     value(&["delete-config"], "name", "No longer supported: use the tool kafka-configs."),
     value(&["partitions"], "number", "The number of partitions of the topic."),
@@ -54,7 +63,7 @@ pub(super) const OPTIONS: [Opt; 24] = [
     ),
 ];
 
-const ACTIONS: [&str; 5] = ["list", "describe", "create", "alter", "delete"];
+const ACTIONS: [&str; 8] = ["list", "describe", "create", "alter", "delete", "list-deleted", "undelete", "purge"];
 /// Reports of `--describe`.
 const REPORTS: [&str; 4] =
     ["under-replicated-partitions", "under-min-isr-partitions", "at-min-isr-partitions", "unavailable-partitions"];
@@ -66,6 +75,7 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         let message = "Command must include exactly one action: --list, --describe, --create, --alter or --delete";
         return Err(options.usage(message));
     };
+    check_own_options(&options, action)?;
     if action == "alter" && options.names_ensemble && (options.has("config") || options.has("delete-config")) {
         Box::pin(super::configs::run(&as_for_configs(&options)?, shell)).await?;
         if !options.has("partitions") {
@@ -84,6 +94,9 @@ pub(crate) async fn run(arguments: &[String], shell: &mut Shell) -> Result<(), E
         "describe" => describe::run(&mut client, &options, shell).await,
         "create" => create(&mut client, &options, shell).await,
         "alter" => alter(&mut client, &options).await,
+        "list-deleted" => Box::pin(deleted::list(&mut client, &options, shell)).await,
+        "undelete" => Box::pin(deleted::undelete(&mut client, &options, shell)).await,
+        "purge" => Box::pin(deleted::purge(&mut client, &options, shell)).await,
         _ => delete(&mut client, &options).await,
     };
     if options.has("json") {
@@ -108,6 +121,16 @@ fn as_for_configs(options: &Options) -> Result<Vec<String>, End> {
     Ok(arguments)
 }
 
+/// Call it before any change: `--dry-run` must never accompany a real one.
+fn check_own_options(options: &Options, action: &str) -> Result<(), End> {
+    if action != "undelete" {
+        for option in ["as", "replace", "accept-incomplete", "accept-not-kept"] {
+            options.excludes(option, &[action])?;
+        }
+    }
+    if ["undelete", "purge"].contains(&action) { Ok(()) } else { options.excludes("dry-run", &[action]) }
+}
+
 fn check_options(options: &Options, action: &str) -> Result<(), End> {
     if !options.has("bootstrap-server") {
         return Err(End::failed("--bootstrap-server must be specified"));
@@ -115,7 +138,7 @@ fn check_options(options: &Options, action: &str) -> Result<(), End> {
     if action == "describe" && options.has("if-exists") && !options.has("topic") && !options.has("topic-id") {
         return Err(options.usage("--topic or --topic-id is required to describe a topic"));
     }
-    if !["list", "describe"].contains(&action) {
+    if !["list", "describe", "list-deleted"].contains(&action) {
         options.required("topic")?;
     }
     if action == "alter" {
