@@ -7,8 +7,9 @@ use std::{
 };
 
 use milena_metadata::{
-    Context, Decision, MetadataImage, Operation, Response,
+    Context, Decision, MetadataImage, Operation, Record, Response,
     decide::{ControllerVersions, LogReports, MutationQuotas},
+    deleted::DeletedRecord,
     record::encode_all,
 };
 use milena_storage::env::Clock;
@@ -45,6 +46,8 @@ pub(crate) struct BatchContext {
     pub(crate) kraft_version: i16,
     pub(crate) kraft_refusal: Option<String>,
     pub(crate) controller_versions: Vec<ControllerVersions>,
+    /// Whether the metadata log is using its reserve.
+    pub(crate) is_low_on_disk_space: bool,
 }
 
 impl BatchContext {
@@ -91,7 +94,10 @@ impl BatchContext {
 
         let is_heartbeat = matches!(request.operation, Operation::BrokerHeartbeat { .. });
         let checksum = late_copies::checksum(&request.operation);
-        let decision = self.mutation_quotas.lock().decide(&context, request.operation);
+        let mut decision = self.mutation_quotas.lock().decide(&context, request.operation);
+        if self.is_low_on_disk_space && matches!(decision.response, Response::DeleteTopics(_)) {
+            keep_no_topic(&mut decision.records, &batch.image);
+        }
 
         let sent_after = if decision.records.is_empty() { None } else { request.sent_after };
         if let Some(checksum) = checksum
@@ -101,6 +107,15 @@ impl BatchContext {
         }
         batch.add(decision, request.responder, is_heartbeat);
     }
+}
+
+/// Removes the entries that a deletion adds for its topics. They could use up the reserve, and so stop the node.
+fn keep_no_topic(records: &mut Vec<Record>, before: &MetadataImage) {
+    records.retain(|record| match record {
+        Record::Deleted(DeletedRecord::Set(entry)) => before.deleted.get(entry.id).is_some(),
+        Record::Deleted(DeletedRecord::Removed { topic_id }) => before.deleted.get(*topic_id).is_some(),
+        _ => true,
+    });
 }
 
 /// A heartbeat never overtakes the fencing of its broker: the response would renew a lease that must end.
@@ -183,8 +198,11 @@ impl Batch {
 pub(super) mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
-    use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId, UnregisterBrokerRequest};
-    use milena_metadata::{Record, record::RegisterBrokerRecord};
+    use kafka_protocol::messages::{
+        BrokerHeartbeatRequest, BrokerId, DeleteTopicsRequest, TopicName, UnregisterBrokerRequest,
+    };
+    use milena_metadata::image::{MILENA_VERSION, MILENA_VERSION_MAX};
+    use milena_metadata::record::{FeatureLevelRecord, RegisterBrokerRecord, TopicRecord};
     use rand::SeedableRng as _;
     use tokio::sync::oneshot;
     use uuid::Uuid;
@@ -245,6 +263,7 @@ pub(super) mod tests {
             kraft_version: 0,
             kraft_refusal: None,
             controller_versions: Vec::new(),
+            is_low_on_disk_space: false,
         }
     }
 
@@ -269,6 +288,23 @@ pub(super) mod tests {
         assert_eq!(responses(&[3], remaining), 1, "a request that has waited for the next batch is no copy of itself");
         assert_eq!(responses(&[], [removal(3)].into()), 1, "a copy without effect is harmless");
         assert_eq!(responses(&[3], [removal(3)].into()), 0, "the broker has registered again");
+    }
+
+    #[test]
+    fn a_deletion_on_a_full_disk_writes_no_entry() {
+        let (start, topic_id) = (Instant::now(), Uuid::from_u128(7));
+        let records = [
+            Record::FeatureLevel(FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: MILENA_VERSION_MAX }),
+            Record::Topic(TopicRecord { name: "t-repartition".into(), topic_id }),
+        ];
+        for is_low_on_disk_space in [false, true] {
+            let applied = Arc::new(MetadataImage::from_records(&records, 3, 1));
+            let context = BatchContext { applied, is_low_on_disk_space, ..batch_context(&[], start) };
+            let request = DeleteTopicsRequest::default().with_topic_names(vec![TopicName("t-repartition".into())]);
+            let (batch, _) = context.run([forwarded(Operation::DeleteTopics { version: 5, request }, start)].into());
+            assert!(batch.image.topics.is_empty());
+            assert_eq!(batch.image.deleted.is_empty(), is_low_on_disk_space);
+        }
     }
 
     #[test]

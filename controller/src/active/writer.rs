@@ -421,6 +421,7 @@ impl Writer {
             kraft_version: self.peers.kraft_version(),
             kraft_refusal,
             controller_versions: if are_small { Vec::new() } else { self.controller_versions() },
+            is_low_on_disk_space: self.node.is_low_on_disk_space().await,
         };
         let decided = if are_small {
             Ok(batch_context.run(due))

@@ -12,8 +12,9 @@ use crate::cli::{
     property, provision, spelling,
 };
 
-/// Kafka's defaults for these keys would be most of a test's time.
-const KEYS: [(&str, &str); 5] = [
+/// Kafka's defaults for these keys would be most of a test's time. A test needs no deleted topics back.
+const KEYS: [(&str, &str); 6] = [
+    ("delete.topic.retention.ms", "0"),
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),
     ("share.coordinator.state.topic.num.partitions", "1"),

@@ -16,6 +16,8 @@ mod best_log;
 #[cfg(test)]
 mod configs;
 #[cfg(test)]
+mod deleted;
+#[cfg(test)]
 mod directories;
 mod elections;
 #[cfg(test)]

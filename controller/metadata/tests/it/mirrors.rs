@@ -33,7 +33,8 @@ pub(crate) fn change(cluster: &mut Cluster, mirror: &str, change: MirrorChange) 
     let decision = cluster.run(Operation::ChangeMirror(request));
     assert_eq!(decode_all(&encode_all(&decision.records)).as_ref(), Ok(&decision.records));
     let snapshot = decode_all(&encode_all(&cluster.image.records())).unwrap();
-    assert_eq!(MetadataImage::from_records(&snapshot, 0, 1).mirrors, cluster.image.mirrors);
+    let loaded = MetadataImage::from_records(&snapshot, 0, 1);
+    assert_eq!((&loaded.mirrors, &loaded.deleted), (&cluster.image.mirrors, &cluster.image.deleted));
     let Response::ChangeMirror(outcome) = decision.response else { panic!("another answer") };
     assert!(outcome.error.is_none() || decision.records.is_empty());
     outcome

@@ -1,8 +1,11 @@
 //! The snapshot that Kafka starts from.
 
+use std::collections::BTreeMap;
+
 use milena_adoption::kraft::{KraftLog, Voter};
 use milena_adoption::release::{check, oldest_kafka, snapshot};
 use milena_metadata::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
+use milena_metadata::deleted::{DeletedRecord, DeletedState, DeletedTopic};
 use milena_metadata::mirror::{Mirror, MirrorConfig, MirrorState, MirroredTopic};
 use milena_metadata::record::{
     AccessControlEntryRecord, AdoptedRecord, BrokerFeature, FeatureLevelRecord, MirrorRecord, PartitionRecord,
@@ -301,4 +304,22 @@ fn a_restore_forbids_a_release_until_it_has_finished() {
     let finished = image(MirrorState::Stopped);
     assert_says(&check(&finished).refusals, &[]);
     assert_eq!(snapshot(&finished, 1, None), snapshot(&cluster(30, partition(&[1], &[1]), &[]), 1, None));
+}
+
+#[test]
+fn a_release_names_the_kept_topics_and_leaves_them_out() {
+    let entry = DeletedTopic {
+        id: Uuid::max(),
+        name: "gone".into(),
+        deleted_ms: 0,
+        deleted_by: None,
+        state: DeletedState::Kept,
+        holders: [1].into(),
+        configs: BTreeMap::new(),
+        partitions: Vec::new(),
+        undelete: None,
+    };
+    let image = cluster(30, partition(&[1], &[1]), &[Record::Deleted(DeletedRecord::Set(entry.into()))]);
+    assert!(check(&image).warnings.iter().any(|text| text.contains("--undelete") && text.ends_with(": gone")));
+    assert_eq!(snapshot(&image, 1, None), snapshot(&cluster(30, partition(&[1], &[1]), &[]), 1, None));
 }

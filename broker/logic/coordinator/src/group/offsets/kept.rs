@@ -151,13 +151,14 @@ fn topic_of(image: &MetadataImage, value: &OffsetCommitValue, deleted: &[&Delete
     later.min_by_key(|entry| entry.deleted_ms).or(without_successor).map(|entry| entry.id)
 }
 
-/// The records for the deletions and purges that happened without a coordinator. An offset without a topic id gets no
-/// tombstone, because it may belong to a live topic.
+/// The records for the deletions that happened without a coordinator. An offset without a topic id gets no tombstone,
+/// because it may belong to a live topic.
+///
+/// A load waits for its records. So the retention check removes the kept offsets that have ended meanwhile.
 pub(in crate::group) fn after_load(shard: &GroupShard, at: GroupMoment<'_>) -> Vec<GroupRecord> {
     let offsets = &shard.offsets;
-    let mut records = offsets.kept.tombstones(at.image);
-    if !at.image.deleted.is_empty() {
-        records.extend(offsets.copies(at));
+    let mut records = offsets.copies(at);
+    if !records.is_empty() {
         records.extend(offsets.tombstones_where(|_, offset| is_kept(at.image, offset.value.topic_id)));
     }
     records

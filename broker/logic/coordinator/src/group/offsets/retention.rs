@@ -32,7 +32,7 @@ pub(in crate::group) fn expire(shard: &GroupShard, at: GroupMoment<'_>) -> Outco
         return Outcome::default();
     };
     let mut after = after.clone();
-    let mut records = Vec::new();
+    let mut records = if after.is_none() { shard.offsets.kept.tombstones(at.image) } else { Vec::new() };
     let mut scanned = 0;
     let next = loop {
         let Some(name) = next_group(shard, after.as_deref()) else { break loaded(at) };

@@ -1,4 +1,5 @@
 mod copy;
+mod kept;
 mod model;
 mod transacted;
 
