@@ -20,6 +20,8 @@ const EPOCHS_MAX: usize = 16;
 /// The contents of a kept log, up to its first corrupt batch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scanned {
+    /// The records below were deleted on purpose. If the log starts later, it has lost its oldest segments.
+    pub deleted_end: Offset,
     pub log_start_offset: Offset,
     /// The end of the valid batches, exclusive.
     pub log_end_offset: Offset,
@@ -51,15 +53,15 @@ pub fn scan(disk: &dyn Disk, log: &KeptLog) -> Result<Scanned, DiskError> {
     let segments = listing.iter().filter_map(|entry| Some((parse_offset(entry.name.strip_suffix(LOG)?)?, entry)));
     let segments: BTreeMap<_, _> = segments.collect();
 
-    // A log that was not open at the deletion has the start of a checkpoint, and retention may have passed that.
-    let first = segments.keys().next().copied().filter(|_| log.log_end_offset.is_none());
-    let log_start_offset = log.log_start_offset.max(first.unwrap_or(0));
     let epochs = disk.read(&log.path.join(LEADER_EPOCH_CHECKPOINT)).unwrap_or_default();
-    let mut progress = Progress {
-        scanned: Scanned { log_start_offset, is_corrupt: segments.is_empty(), ..Scanned::default() },
-        epochs: decode_epochs(&epochs).unwrap_or_default(),
-        open: BTreeMap::new(),
-    };
+    let epochs = decode_epochs(&epochs).unwrap_or_default();
+
+    let log_start_offset = log.log_start_offset.max(segments.keys().next().copied().unwrap_or(0));
+    // After a crash the start is that of an older checkpoint. As in a recovery, the epochs then show where the log began.
+    let began = epochs.entries().first().map_or(log_start_offset, |first| first.start_offset.min(log_start_offset));
+    let deleted_end = if log.log_end_offset.is_some() { log.log_start_offset } else { log.log_start_offset.max(began) };
+    let scanned = Scanned { deleted_end, log_start_offset, is_corrupt: segments.is_empty(), ..Scanned::default() };
+    let mut progress = Progress { scanned, epochs, open: BTreeMap::new() };
 
     for (base_offset, entry) in segments {
         let path = log.path.join(&entry.name);

@@ -487,6 +487,50 @@ fn a_hold_of_commits_has_a_line_only_if_it_is_denied() {
 }
 
 #[test]
+fn an_undelete_and_a_purge_need_each_permission_and_have_lines() {
+    let mut cluster = Audited::start(1);
+    let results = |cluster: &mut Audited, user, words| {
+        cluster.take();
+        let output = cluster.run(user, words);
+        let mut lines = cluster.take();
+        lines.retain(|line| line["principal"] == format!("User:{user}"));
+        let word = |line: &Value, name: &str| line[name].as_str().unwrap().to_owned();
+        let result = |line: &Value| ["action", "resource", "result"].map(|name| word(line, name)).join(" ");
+        (lines.iter().map(result).collect::<Vec<_>>(), output)
+    };
+    let allow = |cluster: &Audited, acl| cluster.nodes.run(&format!("acls --add --allow-principal User:ann {acl}"));
+    cluster.run("admin", "topics --create --topic t --partitions 1");
+    cluster.connect().append("t", b"pencil");
+    cluster.run("admin", "consumer-groups --reset-offsets --group wages --topic t --to-latest --execute");
+    cluster.run("admin", "topics --delete --topic t");
+    assert!(!cluster.run("ann", "topics --list-deleted").contains("User:admin"));
+    allow(&cluster, "--operation Describe --topic t");
+    assert!(cluster.run("ann", "topics --list-deleted").contains("User:admin"));
+
+    let undelete = "topics --undelete --topic t";
+    for (missing, acl) in [
+        ("Alter permission on the cluster", "--operation Alter --cluster"),
+        ("Read permission on the topic", "--operation Read --topic t"),
+        ("Create permission on the topic", "--operation Create --topic t"),
+        ("Read permission on each group", "--operation Read --group wages"),
+    ] {
+        let (lines, output) = results(&mut cluster, "ann", undelete);
+        assert_eq!(lines, ["BeginUndelete t denied"], "{output}");
+        assert!(output.contains(missing) && !output.contains("wages"), "{output}");
+        allow(&cluster, acl);
+    }
+    let (lines, output) = results(&mut cluster, "ann", undelete);
+    assert_eq!(lines, ["BeginUndelete t success", "FinishUndelete t success"], "{output}");
+
+    cluster.run("admin", "topics --create --topic u --partitions 1");
+    cluster.run("admin", "topics --delete --topic u");
+    allow(&cluster, "--operation Read --topic u");
+    assert_eq!(results(&mut cluster, "ann", "topics --purge --topic u").0, ["PurgeTopic u denied"]);
+    allow(&cluster, "--operation Delete --topic u");
+    assert_eq!(results(&mut cluster, "ann", "topics --purge --topic u").0, ["PurgeTopic u success"]);
+}
+
+#[test]
 fn a_mirror_has_lines_for_its_operator_and_for_what_it_copies() {
     let (source, mut copy) = (Audited::start(1), Audited::start(1));
     source.nodes.run("topics --create --topic t --partitions 1");

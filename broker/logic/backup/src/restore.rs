@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_mirror::copy::batches::Batch;
+use milena_mirror::retention;
 use milena_protocol::record_batch::recompute_crc;
 use milena_protocol::{BatchHeader, Offset, Timestamp};
 use uuid::Uuid;
@@ -16,7 +17,7 @@ use crate::partition::Saved;
 /// These name brokers of the source.
 const NOT_RESTORED: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 /// The value that turns a kind of retention off.
-pub const NO_LIMIT: &str = "-1";
+pub const NO_LIMIT: &str = retention::NO_LIMIT;
 
 /// The id with which a repeated command recognises the topic that it has created.
 pub fn restore_id(point: Name, topic: &str) -> Uuid {
@@ -130,20 +131,10 @@ impl Replay {
 
     /// The retention keys that would delete restored records at once, with these configs in force.
     fn exceeded_retention(&self, topic: &Topic, now: Timestamp) -> Vec<&'static str> {
-        let limit = |key| topic.config(key).and_then(|value| value.parse::<i64>().ok()).filter(|limit| *limit >= 0);
-        if !topic.config("cleanup.policy").is_none_or(|policy| policy.contains("delete")) {
-            return Vec::new();
-        }
-
         let mut sizes: BTreeMap<i32, i64> = BTreeMap::new();
         self.extents().for_each(|(extent, _)| *sizes.entry(extent.partition).or_default() += extent.size as i64);
         let oldest_ms = self.extents().filter_map(|(extent, _)| extent.oldest_ms).min();
-        // The records grow older during the restore, and until somebody reads them.
-        let age_ms = oldest_ms.map(|oldest_ms| now.saturating_sub(oldest_ms)).map(|age| age.saturating_add(age / 10));
-
-        let measures = [("retention.ms", age_ms), ("retention.bytes", sizes.into_values().max())];
-        let is_exceeded = |(key, measure): &(_, Option<i64>)| limit(*key).is_some_and(|limit| *measure > Some(limit));
-        measures.into_iter().filter(is_exceeded).map(|(key, _)| key).collect()
+        retention::exceeded(|key| topic.config(key), oldest_ms, sizes.into_values().max(), now)
     }
 
     /// The configs of the restored topic. `defaults` are the target's values for the keys that the topic inherited.

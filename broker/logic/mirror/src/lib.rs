@@ -39,6 +39,7 @@ mod lag;
 pub mod offsets;
 pub mod patterns;
 pub mod restore;
+pub mod retention;
 pub mod secrets;
 pub mod selection;
 pub mod settings;

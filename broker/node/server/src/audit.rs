@@ -9,6 +9,7 @@
 mod cluster;
 mod configs;
 mod deciding_groups;
+mod deleted_topics;
 mod groups;
 mod limit;
 mod line;
@@ -34,6 +35,7 @@ use tokio::sync::watch;
 
 use crate::logging::{self, AUDIT_UNFILTERED, Levels};
 pub use deciding_groups::DecidingGroups;
+pub(crate) use deleted_topics::UNCONFIRMED;
 use limit::{Key, Limits};
 pub use line::{Actor, Field};
 pub(crate) use mirrors::{of_copied_acls, of_copied_topics};

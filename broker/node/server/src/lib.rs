@@ -58,6 +58,7 @@ mod dense_requests;
 pub mod descriptors;
 pub mod handlers;
 mod kafka_guard;
+mod kept_scans;
 mod kept_security;
 mod lifecycle;
 pub mod logging;

@@ -30,6 +30,7 @@ use crate::auto_creation::AutoCreation;
 use crate::client_metrics::ClientMetrics;
 use crate::coordinators::Coordinators;
 use crate::dense_requests::DenseRequests;
+use crate::kept_scans::KeptScans;
 use crate::metrics::Counters;
 use crate::mirror_links::MirrorLinks;
 use crate::quotas::ClientQuotas;
@@ -96,6 +97,8 @@ pub struct Node {
     pub scrubber: Arc<Scrubber>,
     /// The mirrors that run here.
     pub(crate) mirrors: MirrorLinks,
+    /// Verifies the kept logs of deleted topics.
+    pub(crate) kept_scans: KeptScans,
     /// The brokers that wait to append to the schema registry's topic, if this broker leads it.
     pub(crate) registry_turns: Mutex<Turns>,
     /// The status of this broker's schema registry. `None` without a registry.

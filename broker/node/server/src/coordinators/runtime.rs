@@ -185,10 +185,18 @@ impl<S: Shard> Runtime<S> {
 
     /// Sends a request to every shard of this broker.
     pub async fn call_all(&self, request: impl Fn() -> S::Request) -> Vec<Result<S::Reply, ResponseError>> {
-        let led: Vec<_> = self.led.lock().values().map(Arc::clone).collect();
-        let requests: Vec<_> = led.into_iter().map(|led| (led, request())).collect();
-        let call = |(led, request): (Arc<LedShard<S>>, _)| async move {
-            led.call(request, AppendOrigin::Coordinator).await.wait().await
+        self.call_each(request).await.into_iter().map(|(_, reply)| reply).collect()
+    }
+
+    /// As [`Runtime::call_all`], with the partition of each shard.
+    pub(crate) async fn call_each(
+        &self,
+        request: impl Fn() -> S::Request,
+    ) -> Vec<(i32, Result<S::Reply, ResponseError>)> {
+        let led = self.led.lock().clone();
+        let requests: Vec<_> = led.into_iter().map(|(index, led)| (index, led, request())).collect();
+        let call = |(index, led, request): (i32, Arc<LedShard<S>>, _)| async move {
+            (index, led.call(request, AppendOrigin::Coordinator).await.wait().await)
         };
         join_all(requests.into_iter().map(call)).await
     }

@@ -4,12 +4,15 @@
 //! `delete.topic.enable=false` every topic is rejected, whether it exists or not. The topic of the schema registry is
 //! rejected with POLICY_VIOLATION.
 
+use std::time::Duration;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use uuid::Uuid;
 
 use super::context::Context;
+use super::support::deleted_topics::attribute;
 use super::support::errors::{UNKNOWN_TOPIC, denial_message};
 use super::support::permission::{OnCluster, OnTopic};
 use super::support::repeated_names::{DUPLICATE_NAME, take_denied};
@@ -100,9 +103,27 @@ async fn submit(context: &Context<'_>, request: DeleteTopicsRequest) -> DeleteTo
         return DeleteTopicsResponse::default();
     }
     with_timeout(context, request.timeout_ms, |timeout_ms, timeout| {
-        let call = (context.version, request.clone().with_timeout_ms(timeout_ms));
-        submit_mutation(context, call, timeout, |response| response.throttle_time_ms)
+        submit_and_attribute(context, request.clone().with_timeout_ms(timeout_ms), timeout)
     })
     .await
     .unwrap_or_else(refused)
+}
+
+async fn submit_and_attribute(
+    context: &Context<'_>,
+    request: DeleteTopicsRequest,
+    timeout: Duration,
+) -> Result<DeleteTopicsResponse, ResponseError> {
+    let before = context.node.image();
+    let throttle_time_ms = |response: &DeleteTopicsResponse| response.throttle_time_ms;
+    let response = submit_mutation(context, (context.version, request), timeout, throttle_time_ms).await?;
+
+    // A response has the ids only from version 6 on.
+    let mut topic_ids = Vec::new();
+    for result in response.responses.iter().filter(|result| result.error_code == 0) {
+        let named = result.name.as_ref().and_then(|name| before.topics.by_name(name)).map(|topic| topic.id);
+        topic_ids.extend(if result.topic_id.is_nil() { named } else { Some(result.topic_id) });
+    }
+    Box::pin(attribute(context, topic_ids)).await;
+    Ok(response)
 }

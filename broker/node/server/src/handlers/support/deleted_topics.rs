@@ -25,8 +25,9 @@ use milena_protocol::kafka_uuid;
 use milena_replica::brokers::DELETED_TOPICS;
 use uuid::Uuid;
 
-use super::permission::{self, OnCluster, OnTopic};
+use super::permission::{OnCluster, OnTopic};
 use super::removable::removable;
+use crate::audit::UNCONFIRMED;
 use crate::handlers::context::Context;
 use crate::node::Node;
 
@@ -161,7 +162,8 @@ fn why_not_kept(entry: &DeletedTopic) -> Option<String> {
         DeletedState::NotKept(reason) => Some(reason.to_string()),
         DeletedState::Dropped => Some("it is undeleted, or too many topics are kept".to_owned()),
         DeletedState::Purged => {
-            Some(format!("it is purged, and the brokers {:?} have yet to confirm that", Vec::from_iter(&entry.holders)))
+            let holders: Vec<_> = entry.holders.iter().collect();
+            Some(format!("it is purged, and the brokers {holders:?} have yet to confirm that"))
         }
     }
 }
@@ -202,9 +204,8 @@ fn require(context: &Context<'_>, operation: AclOperation, topic: &str) -> Resul
 
 /// Submits a client's change, and waits until this broker has applied it.
 async fn submit(context: &Context<'_>, call: Call<MirrorOutcome>) -> Result<(), Failure> {
-    let waiting = |error: ResponseError| Failure::Waiting(format!("the controller has not made the change ({error})"));
-    permission::confirm(context, CONTROLLER_TIMEOUT).await.map_err(waiting)?;
-    let outcome = Box::pin(context.node.submit(call, CONTROLLER_TIMEOUT)).await.map_err(waiting)?;
+    let waiting = |error: ResponseError| Failure::Waiting(format!("{UNCONFIRMED} ({error})"));
+    let outcome = Box::pin(context.submit(call, CONTROLLER_TIMEOUT)).await.map_err(waiting)?;
     outcome.error.map_or(Ok(()), |(code, message)| Err(Failure::Refused(code, message)))
 }
 

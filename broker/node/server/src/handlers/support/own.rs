@@ -14,6 +14,7 @@
 //! | RecoverPartitions | ALTER on the cluster, DESCRIBE on the topic | JSON (`milena_integrity::recovery::api`) | JSON, or a message after an error |
 //! | HoldCommits | WRITE on the transactional id `milena-backup` | `milena_coordinator::transaction::hold` | the same module |
 //! | RestoreTopic | CREATE and WRITE on each topic; for disks, DESCRIBE or CLUSTER_ACTION on the cluster | topics, or saved batches (`milena_mirror::restore`) | their states, or a message after an error |
+//! | DeletedTopics | see `deleted_topics`; CLUSTER_ACTION between brokers | JSON (`milena_mirror::undelete`) | JSON, or a message after an error |
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -26,13 +27,13 @@ use milena_metrics::activity::{
     self, Activity, BlockedLetters, Connection, QuarantineUsage, Subject, Tiering, TopicRates,
 };
 use milena_metrics::verification::{self, Scrubbing};
-use milena_replica::brokers::{HIGH_WATERMARKS, REPLICA_CHECK, SCHEMA_LOG, TRANSACTION_FATES};
+use milena_replica::brokers::{DELETED_TOPICS, HIGH_WATERMARKS, REPLICA_CHECK, SCHEMA_LOG, TRANSACTION_FATES};
 use milena_replica::metrics::traffic::Counted;
 use milena_replica::scrubbing::recovery_api;
 use uuid::Uuid;
 
 use super::permission::{OnCluster, OnGroup, OnTopic, OnTransactionalId};
-use super::{cluster_mirrors, hold_commits, own_audit, recover_partitions, restore_topic, throttling};
+use super::{cluster_mirrors, deleted_topics, hold_commits, own_audit, recover_partitions, restore_topic, throttling};
 use crate::handlers::context::Context;
 use crate::handlers::{Reply, encode_with};
 
@@ -54,6 +55,7 @@ const REQUESTS: &[(i16, &str, own_audit::Begin)] = &[
     (verification::KEY, "VerifyPartition", own_audit::verify_partition),
     (recovery_api::KEY, "RecoverPartitions", own_audit::recover_partitions),
     (milena_mirror::restore::KEY, "RestoreTopic", own_audit::restore_topic),
+    (DELETED_TOPICS, "DeletedTopics", own_audit::deleted_topics),
 ];
 
 /// The name of the request with this key.
@@ -72,6 +74,7 @@ pub(crate) async fn dispatch(context: Context<'_>, frame: Bytes) -> Reply {
             milena_mirror::api::KEY => Box::pin(cluster_mirrors::handle(context, body)).await,
             hold::KEY => with_code(Box::pin(hold_commits::handle(context, body)).await),
             milena_mirror::restore::KEY => Box::pin(restore_topic::handle(context, body)).await,
+            DELETED_TOPICS => Box::pin(deleted_topics::handle(context, body)).await,
             HIGH_WATERMARKS => with_code(high_watermarks(context, body)),
             SCHEMA_LOG => with_code(Box::pin(schema_log(context, body)).await),
             REPLICA_CHECK => with_code(Box::pin(replica_check(context, body)).await),

@@ -5,6 +5,8 @@ use milena_metadata::acl::AclOperation::Alter;
 use milena_metrics::verification::{self, Verification};
 use milena_mirror::api::Request as MirrorRequest;
 use milena_mirror::restore::{Request as RestoreRequest, decode_batch};
+use milena_mirror::undelete::api::Request as DeletedRequest;
+use milena_mirror::undelete::peer;
 use milena_replica::scrubbing::recovery_api;
 use serde::de::DeserializeOwned;
 
@@ -56,6 +58,21 @@ pub(super) fn verify_partition(context: &Context<'_>, body: &[u8]) -> End {
 
 pub(super) fn recover_partitions(context: &Context<'_>, body: &[u8]) -> End {
     parsed(context, body, |request: recovery_api::Request| pending(context, context.api_name(), request))
+}
+
+pub(super) fn deleted_topics(context: &Context<'_>, body: &[u8]) -> End {
+    if body.starts_with(peer::PREFIX) {
+        return None;
+    }
+    parsed(context, body, |request: DeletedRequest| {
+        let action = match request {
+            DeletedRequest::Plan(_) | DeletedRequest::Begin(_) => "BeginUndelete",
+            DeletedRequest::Finish { .. } => "FinishUndelete",
+            DeletedRequest::PlanPurge { .. } | DeletedRequest::Purge { .. } => "PurgeTopic",
+            DeletedRequest::List | DeletedRequest::Removable { .. } => return None,
+        };
+        pending(context, action, request)
+    })
 }
 
 pub(super) fn restore_topic(context: &Context<'_>, body: &[u8]) -> End {

@@ -198,12 +198,12 @@ impl OnCluster {
     }
 }
 
-/// Whether a check guards work of the controller. Several APIs create topics, and our own requests change mirrors and
-/// elect leaders.
+/// Whether a check guards work of the controller. Several APIs create topics, and our own requests change mirrors,
+/// elect leaders and delete topics.
 fn is_for_controllers(key: i16, operation: AclOperation) -> bool {
     match operation {
         AclOperation::Create => true,
-        AclOperation::Alter if own::name(key).is_some() => true,
+        AclOperation::Alter | AclOperation::Delete if own::name(key).is_some() => true,
         _ => OF_CONTROLLERS.contains(&key),
     }
 }

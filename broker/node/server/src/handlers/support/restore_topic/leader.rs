@@ -105,6 +105,8 @@ pub(super) fn state_of(node: &Node, target: &Target) -> Result<State, Failure> {
     let (image, name) = (node.replicas.host().newest_image(), &target.name);
     let topic = image.topics.by_name(name).filter(|it| it.id == target.topic_id).ok_or_else(|| deleted(name))?;
     let restored = image.mirrors.topic(topic.id).filter(|it| it.restore_id == Some(target.restore_id));
+    // The restore id of an undelete is the id of the deleted topic, which is no secret.
+    let restored = restored.filter(|_| image.undeleting(topic.id).is_none());
     let Some(state) = restored.map(|restored| State::of(restored.state)) else {
         let message = format!("This restore has not created the topic {name}, so it cannot write to it.");
         return Err(Failure::new(ResponseError::PolicyViolation, message));
