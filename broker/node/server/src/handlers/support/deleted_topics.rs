@@ -79,6 +79,12 @@ pub(in crate::handlers) async fn attribute(context: &Context<'_>, mut topic_ids:
     }
 }
 
+/// Whether each unfenced broker would keep the logs of a topic that is deleted now, or why it does not tell.
+pub(super) async fn can_keep(node: &Node) -> BTreeMap<i32, Result<bool, String>> {
+    let replies = Box::pin(peers::ask(node, Uuid::nil(), Step::Groups { replaced: None })).await;
+    replies.into_iter().map(|(broker, reply)| (broker, reply.map(|reply| reply.can_keep))).collect()
+}
+
 async fn serve(context: &Context<'_>, body: &[u8]) -> Result<Response, Failure> {
     if body.len() > BODY_BYTES_MAX {
         return Err(malformed());
