@@ -387,7 +387,8 @@ impl Writer {
 
     /// Decides as many waiting requests as fit into one entry, commits the entry, and responds.
     async fn write_batch(&mut self, term: u64, kraft_refusal: Option<String>) {
-        let due = self.take_due(term).await;
+        let is_low_on_disk_space = self.node.is_low_on_disk_space().await;
+        let due = self.take_due(term, is_low_on_disk_space);
         let applied = self.published.image();
         assert!(!upgrade::is_pending(&applied), "no decision is made below milena.version {MILENA_VERSION_MIN}");
         let are_small = due.iter().all(|request| is_small(&request.operation, &applied));
@@ -421,7 +422,7 @@ impl Writer {
             kraft_version: self.peers.kraft_version(),
             kraft_refusal,
             controller_versions: if are_small { Vec::new() } else { self.controller_versions() },
-            is_low_on_disk_space: self.node.is_low_on_disk_space().await,
+            is_low_on_disk_space,
         };
         let decided = if are_small {
             Ok(batch_context.run(due))
@@ -467,8 +468,7 @@ impl Writer {
 
     /// Takes the waiting requests. Fails those that have timed out, are stale, or need disk space that is not
     /// available.
-    async fn take_due(&mut self, term: u64) -> VecDeque<Request> {
-        let is_low_on_disk_space = self.node.is_low_on_disk_space().await;
+    fn take_due(&mut self, term: u64, is_low_on_disk_space: bool) -> VecDeque<Request> {
         let now = Instant::now();
         let mut due = VecDeque::with_capacity(self.waiting.len());
         for request in self.waiting.drain(..) {
