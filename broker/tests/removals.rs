@@ -14,7 +14,15 @@ const EVIDENCE: [(&str, &[&str]); 13] = [
     ),
     ("DeleteRecords", &["node/server/src/handlers/delete_records.rs"]),
     ("SourceStart", &["node/replica/src/mirroring.rs"]),
-    ("TopicDeleted", &["node/replica/src/replica/removal.rs", "node/replica/src/tiering/deleted.rs"]),
+    (
+        "TopicDeleted",
+        &[
+            "node/replica/src/replica/kept.rs",
+            "node/replica/src/replica/removal.rs",
+            "node/replica/src/tiering/deleted.rs",
+            "storage/src/kept.rs",
+        ],
+    ),
     ("Moved", &["node/replica/src/replica/removal.rs", "storage/src/log/move_to.rs"]),
     (
         "Replication",
@@ -99,7 +107,7 @@ fn files() -> Vec<(String, String)> {
         paths.map(|path| (path.strip_prefix(root).expect("it was found below").display().to_string(), code(&path)));
     // The disks implement these calls.
     let is_exempt = |name: &str| {
-        let is_wrapper = name == "storage/src/log_file.rs";
+        let is_wrapper = ["storage/src/log_file.rs", "storage/src/kept/reclaiming.rs"].contains(&name);
         name.ends_with("tests.rs") || name.starts_with("storage/src/disk") || is_wrapper
     };
     named.filter(|(name, _)| !is_exempt(name)).collect()

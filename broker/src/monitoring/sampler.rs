@@ -83,7 +83,11 @@ fn query_disk(node: &Arc<Node>, watched: &Arc<Watched>, log_dir: usize, counts_q
     tokio::spawn(async move {
         let space = node.replicas.directories().space(log_dir).await;
         match space {
-            Some(space) => _ = watched.sampled.space.lock().insert(log_dir, space),
+            Some(mut space) => {
+                // The metrics show the space that is free now.
+                space.usable_bytes = space.usable_bytes.saturating_sub(node.replicas.kept_bytes_on(space.device));
+                watched.sampled.space.lock().insert(log_dir, space);
+            }
             None => _ = watched.sampled.space.lock().remove(&log_dir),
         }
         if counts_quarantined {

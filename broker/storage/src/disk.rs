@@ -84,6 +84,14 @@ pub struct Space {
     pub device: u64,
 }
 
+/// The number of files and directories that a disk can hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Inodes {
+    pub total: u64,
+    /// Inodes that this process can still use.
+    pub usable: u64,
+}
+
 /// Files and directories.
 pub trait Disk: Send + Sync + Debug {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn DiskFile>>;
@@ -105,6 +113,11 @@ pub trait Disk: Send + Sync + Debug {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>>;
     /// The space of the disk that holds `path`.
     fn space(&self, path: &Path) -> io::Result<Space>;
+
+    /// The inodes of the disk that holds `path`; `None` if they are unknown or unlimited.
+    fn inodes(&self, _path: &Path) -> Option<Inodes> {
+        None
+    }
 
     /// Whether a file or directory is there. Only "no such file" means that it is not; any other error names the path.
     fn exists(&self, path: &Path) -> io::Result<bool> {

@@ -8,6 +8,7 @@
 //! replication-offset-checkpoint       cleaner-offset-checkpoint
 //! <topic>-<partition>/                see `log`
 //! <topic>-<partition>.<id>-future/    see `log::future_log`
+//! <topic>-<partition>.<id>-delete/    to be removed, or see `kept`
 //! <id>.renaming/                      see `renaming`
 //! *-stray/  *.aside.log               see `quarantine`
 //! ```
@@ -288,10 +289,7 @@ impl LogDir {
         let topic_partition = load.topic_partition.clone();
         let recovery_point = self.checkpointed(OffsetCheckpoint::RecoveryPoint, &topic_partition);
         let log_start_offset = self.checkpointed(OffsetCheckpoint::LogStartOffset, &topic_partition).unwrap_or(0);
-        // If the cleaner's checkpoint is corrupt, any log may have been compacted.
-        let first_dirty_offset = self
-            .checkpointed(OffsetCheckpoint::Cleaner, &topic_partition)
-            .or_else(|| self.is_corrupt(OffsetCheckpoint::Cleaner).then_some(0));
+        let first_dirty_offset = self.first_dirty_offset(&topic_partition);
         let opened = self.open_one(load, recovery_point, log_start_offset, first_dirty_offset)?;
         for entries in self.checkpoints.lock().values_mut() {
             entries.remove(&topic_partition);
@@ -309,6 +307,34 @@ impl LogDir {
             entries.remove(&load.topic_partition);
         }
         self.open_one(load, None, 0, None)
+    }
+
+    /// Opens a log with these offsets, and recovers all its segments. The checkpoint entries for its name are ignored.
+    ///
+    /// # Errors
+    /// As [`Log::open`].
+    pub fn recover_one(
+        &self,
+        load: LoadLog,
+        log_start_offset: Offset,
+        first_dirty_offset: Option<Offset>,
+    ) -> Result<(Log, RecoveryReport), StorageError> {
+        for entries in self.checkpoints.lock().values_mut() {
+            entries.remove(&load.topic_partition);
+        }
+        Log::open(OpenLog { log_start_offset, first_dirty_offset, ..self.to_open(load) })
+    }
+
+    /// Where the compaction of an unopened log has ended. If the checkpoint is corrupt, any log may have been compacted.
+    pub(crate) fn first_dirty_offset(&self, partition: &TopicPartition) -> Option<Offset> {
+        self.checkpointed(OffsetCheckpoint::Cleaner, partition)
+            .or_else(|| self.is_corrupt(OffsetCheckpoint::Cleaner).then_some(0))
+    }
+
+    /// Whether the checkpoints tell the start of an unopened log. Only another checkpoint lists a log that starts at 0.
+    pub(crate) fn knows_log_start(&self, partition: &TopicPartition) -> bool {
+        !self.is_corrupt(OffsetCheckpoint::LogStartOffset)
+            && OffsetCheckpoint::ALL.iter().any(|checkpoint| self.checkpointed(*checkpoint, partition).is_some())
     }
 
     /// Renames a partition's directory to `<topic>-<n>.<unique>-stray`, as Kafka does if it belongs to another topic

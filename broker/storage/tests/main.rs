@@ -12,6 +12,8 @@ mod corrupt_timestamps;
 mod crash;
 mod disk_faults;
 mod kafka_directories;
+mod kept;
+mod kept_scan;
 mod log;
 mod mirrored;
 mod model;

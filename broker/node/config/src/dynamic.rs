@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::{ArcSwap, Guard};
-use milena_metadata::{ConfigType, MetadataImage, image::ConfigMap};
+use milena_metadata::{ConfigType, MetadataImage, image::ConfigMap, topic_config::Layers};
 use tokio::sync::watch;
 
 use super::{
@@ -47,6 +47,15 @@ impl LiveConfig {
     /// Returns the current settings. Do not keep the guard across an await.
     pub fn settings(&self) -> Guard<Arc<BrokerSettings>> {
         self.settings.load()
+    }
+
+    /// This broker's configs in `image`, above its static ones.
+    pub fn layers<'a>(&'a self, image: &'a MetadataImage) -> Layers<'a> {
+        Layers {
+            dynamic_broker: image.configs.broker(self.node_id),
+            dynamic_default: image.configs.default_broker(),
+            static_config: &self.static_config,
+        }
     }
 
     /// Returns a receiver that is notified when the settings may have changed.

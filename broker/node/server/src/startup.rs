@@ -48,6 +48,7 @@ use milena_replica::{replication, tiering};
 use milena_storage::Descriptors;
 use milena_storage::disk::Disk;
 use milena_storage::env::Env;
+use milena_storage::kept::{KeptLogs, ReclaimingDisk};
 use milena_storage::log_dir::MetaProperties;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -100,7 +101,8 @@ pub(crate) async fn start(
     status: SharedStatus,
 ) -> Result<Broker, StartError> {
     status.begin("checking whether the log dirs need a migration from Apache Kafka");
-    let disk: Arc<dyn Disk> = Arc::new(milena_storage::disk::PatientDisk::new(disk, std::thread::sleep));
+    let kept = KeptLogs::new(Arc::new(milena_storage::disk::PatientDisk::new(disk, std::thread::sleep)));
+    let disk: Arc<dyn Disk> = Arc::new(ReclaimingDisk(Arc::clone(&kept)));
     let guarded_clock = Arc::new(env::GuardedClock::new(env.clock));
     let env = Env { clock: Arc::clone(&guarded_clock) as _, ..env };
     adoption::check_state(&config, &*disk).map_err(StartError::Moving)?;
@@ -189,7 +191,7 @@ pub(crate) async fn start(
     }
     let is_replaced = opened.store.is_some() && replaced_metadata::is_noted(&*disk, &opened.config.metadata_log_dir)?;
     status.begin("opening the logs of the partitions");
-    let node = opened.into_node(&joined, sasl, to_brokers)?;
+    let node = opened.into_node(&joined, sasl, to_brokers, kept)?;
 
     let metadata_dir = Arc::new(MetadataLogDir::new(&disk, &node.config.metadata_log_dir, found.separate_metadata_dir));
     metadata_dir.learn_cluster_id(&joined.cluster_id)?;
@@ -319,7 +321,13 @@ impl Opened {
     }
 
     /// Opens the logs, and builds the components that handlers use.
-    fn into_node(self, joined: &Joined, sasl: Sasl, to_brokers: Connector) -> Result<Arc<Node>, StartError> {
+    fn into_node(
+        self,
+        joined: &Joined,
+        sasl: Sasl,
+        to_brokers: Connector,
+        kept: Arc<KeptLogs>,
+    ) -> Result<Arc<Node>, StartError> {
         let Self { config, disk, age, directories, env, store, .. } = self;
         let controller = joined.controller.clone();
         let broker_epoch = joined.broker_epoch;
@@ -373,7 +381,7 @@ impl Opened {
                     Remote::new(store, remote, &joined.cluster_id, Arc::clone(&live), Arc::clone(&env.clock), cache)
                 });
             }
-            Arc::new(env::blocking(FewTasks::OfNode, || Replicas::open(host, settings, directories, now)))
+            Arc::new(env::blocking(FewTasks::OfNode, || Replicas::open(host, settings, directories, kept, now)))
         };
         if is_replaced && replicas.doubt_all_logs() {
             replaced_metadata::forget(&*disk, metadata_dir)?;
@@ -442,6 +450,7 @@ impl Opened {
             brokers,
             streams_topics: Default::default(),
             mirrors: Default::default(),
+            kept_scans: Default::default(),
             refused_batches: Mutex::default(),
             registry_turns: Mutex::default(),
             schema_registry: Mutex::default(),

@@ -13,7 +13,9 @@ use std::sync::Arc;
 use milena_protocol::file_range::FileSource;
 use milena_protocol::types::Timestamp;
 
-use super::{DirEntry, Disk, DiskFile, DiskLock, Metadata, Open, Space, may_wait, os_lock, platform, read_resident};
+use super::{
+    DirEntry, Disk, DiskFile, DiskLock, Inodes, Metadata, Open, Space, may_wait, os_lock, platform, read_resident,
+};
 
 /// The file system of this machine.
 #[derive(Clone, Copy, Debug, Default)]
@@ -105,6 +107,11 @@ impl Disk for OsDisk {
             usable_bytes: space.f_bavail.saturating_mul(space.f_frsize),
             device: fs::metadata(path)?.dev(),
         })
+    }
+
+    fn inodes(&self, path: &Path) -> Option<Inodes> {
+        let volume = rustix::fs::statvfs(path).ok()?;
+        (volume.f_files > 0).then_some(Inodes { total: volume.f_files, usable: volume.f_favail })
     }
 }
 

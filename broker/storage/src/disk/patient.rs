@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::{DirEntry, Disk, DiskFile, DiskLock, Metadata, Open, Space, may_wait};
+use super::{DirEntry, Disk, DiskFile, DiskLock, Inodes, Metadata, Open, Space, may_wait};
 use crate::error::is_out_of_descriptors;
 
 /// How long one call waits before it returns its error.
@@ -102,6 +102,10 @@ impl Disk for PatientDisk {
 
     fn space(&self, path: &Path) -> io::Result<Space> {
         self.retry(path, || self.disk.space(path))
+    }
+
+    fn inodes(&self, path: &Path) -> Option<Inodes> {
+        self.disk.inodes(path)
     }
 }
 

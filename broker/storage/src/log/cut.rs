@@ -349,16 +349,20 @@ impl Log {
     /// # Errors
     /// A disk operation fails.
     pub fn rename_for_deletion(&mut self, unique: Uuid, reason: Reason) -> Result<ScheduledDeletion, DiskError> {
-        let from = self.location.dir();
-        let to = from.with_file_name(unique_dir_name(&self.topic_partition, unique, "delete"));
-        let renamed = self.location.rename_dir(&to);
-        self.is_offline = true;
-        self.segments.iter().for_each(|segment| segment.close_file());
-        renamed?;
-        if let Some(parent) = from.parent() {
+        let to = self.rename_as_deleted(unique)?;
+        if let Some(parent) = to.parent() {
             self.location.disk().sync_dir(parent).map_err(DiskError::new("sync", parent))?;
         }
         Ok(ScheduledDeletion { delay_ms: self.config.file_delete_delay_ms, paths: vec![to], reason })
+    }
+
+    /// Closes the files, and renames the directory without a sync. Returns its new path.
+    pub(crate) fn rename_as_deleted(&mut self, unique: Uuid) -> Result<PathBuf, DiskError> {
+        let to = self.location.dir().with_file_name(unique_dir_name(&self.topic_partition, unique, "delete"));
+        let renamed = self.location.rename_dir(&to);
+        self.is_offline = true;
+        self.segments.iter().for_each(|segment| segment.close_file());
+        renamed.map(|()| to)
     }
 
     /// Removes `partition.metadata` last, so that the leftovers of a crash are not taken for the log of a new topic

@@ -3,9 +3,10 @@
 //! One task checks every second what is due, and the work runs on a blocking thread for each log dir. When an append
 //! finds the disk full, retention runs at once, and deleted files are removed without their delay. The same holds
 //! at every step for a tiered topic that is being restored, because it may be larger than the disk. `cleaner` compacts
-//! logs on its own threads, and `moves` moves partitions to other log dirs.
+//! logs on its own threads, `moves` moves partitions to other log dirs, and `kept` looks after deleted topics.
 
 pub(crate) mod cleaner;
+mod kept;
 mod moves;
 pub mod reports;
 mod single_replicas;
@@ -73,6 +74,7 @@ pub async fn run(node: Arc<ReplicaNode>, disk: Arc<dyn Disk>, mut stop: watch::R
     let mut steps: Vec<Steps> = node.replicas.directories().iter().map(|_| Steps::default()).collect();
     let cleaner = tokio::spawn(cleaner::run(Arc::clone(&node), stop.clone()));
     let moves = tokio::spawn(moves::run(Arc::clone(&node), stop.clone()));
+    let kept = tokio::spawn(kept::run(Arc::clone(&node), stop.clone()));
     loop {
         frees_space = tokio::select! {
             _ = stop.wait_for(|stop| *stop) => break,
@@ -115,6 +117,7 @@ pub async fn run(node: Arc<ReplicaNode>, disk: Arc<dyn Disk>, mut stop: watch::R
     }
     let _ = cleaner.await;
     let _ = moves.await;
+    let _ = kept.await;
 }
 
 /// Runs the steps of one log dir, one at a time. A disk that hangs delays only its own steps.

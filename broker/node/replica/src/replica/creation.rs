@@ -13,8 +13,10 @@ use milena_storage::{LogConfig, StorageError};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
+use uuid::Uuid;
 
 use super::catching_up::join_unless_stuck;
+use super::kept::undeleting::Origin;
 use super::partition::Partition;
 use super::{Opening, Replicas, THREADS_MAX, case_folded};
 use crate::env::spawn_blocking;
@@ -50,9 +52,9 @@ impl LogToOpen {
 pub(super) struct Creations {
     /// Thread permits for each log dir. A failover uses other threads, so it does not queue behind slow creations.
     threads: Vec<Arc<Semaphore>>,
-    /// [`LogToOpen::existing_log_dir`] of each log, by its case-folded name. Only the task that applies the metadata
-    /// changes this.
-    in_progress: Mutex<BTreeMap<TopicPartition, Option<usize>>>,
+    /// The topic id and [`LogToOpen::existing_log_dir`] of each log, by its case-folded name. Only the task that applies
+    /// the metadata changes this.
+    in_progress: Mutex<BTreeMap<TopicPartition, (Uuid, Option<usize>)>>,
     /// The logs whose tasks have ended, each with its partition if the task succeeded.
     ended: Mutex<Vec<(LogToOpen, Option<Arc<Partition>>)>>,
 }
@@ -70,12 +72,17 @@ impl Creations {
 
     /// Whether a new log with this name is being created.
     pub(super) fn is_creating(&self, topic: &str, index: i32) -> bool {
-        self.in_progress.lock().get(&case_folded(topic, index)) == Some(&None)
+        self.in_progress.lock().get(&case_folded(topic, index)).is_some_and(|(_, log_dir)| log_dir.is_none())
+    }
+
+    /// Whether a log of this topic is being created or opened.
+    pub(super) fn has_topic(&self, topic_id: Uuid) -> bool {
+        self.in_progress.lock().values().any(|(id, _)| *id == topic_id)
     }
 
     /// Whether an existing log in this log dir is being opened.
     pub(super) fn is_reopening_in(&self, log_dir: usize) -> bool {
-        self.in_progress.lock().values().any(|existing_log_dir| *existing_log_dir == Some(log_dir))
+        self.in_progress.lock().values().any(|(_, existing_log_dir)| *existing_log_dir == Some(log_dir))
     }
 
     fn is_in_progress(&self, wanted: &LogToOpen) -> bool {
@@ -158,7 +165,8 @@ impl Replicas {
                 if self.creations.is_in_progress(&wanted) {
                     case_conflicts.push(wanted);
                 } else {
-                    self.creations.in_progress.lock().insert(wanted.case_folded_name(), wanted.existing_log_dir);
+                    let log = (wanted.topic.id, wanted.existing_log_dir);
+                    self.creations.in_progress.lock().insert(wanted.case_folded_name(), log);
                     tasks.spawn(Arc::clone(self).open_one(wanted, now));
                 }
             }
@@ -189,6 +197,11 @@ impl Replicas {
         let progress = |log_dir: usize| &self.directories.get(log_dir).health.progress;
         let mut tried: Vec<usize> = (0..self.directories.len()).filter(|log_dir| progress(*log_dir).hangs()).collect();
         let (name, mut is_full) = (wanted.name(), !tried.is_empty());
+        match self.origin(&wanted.image, &wanted.topic, wanted.index) {
+            Origin::Empty => {}
+            Origin::Kept(log_dir) => tried.extend((0..self.directories.len()).filter(|other| *other != log_dir)),
+            Origin::Missing => return None,
+        }
         while let Some(log_dir) = self.directories.choose(&name, &tried) {
             let created = tokio::select! {
                 biased;
@@ -234,7 +247,9 @@ impl Replicas {
         now: Timestamp,
     ) -> Option<Result<Arc<Partition>, StorageError>> {
         let LogToOpen { image, topic, index, config, .. } = wanted;
-        let _write = self.directories.get(log_dir).health.progress.begin_write();
+        // The recovery of a kept log may take long on a disk that does not hang.
+        let progress = &self.directories.get(log_dir).health.progress;
+        let _write = (!self.is_source(image, topic.id, *index)).then(|| progress.begin_write());
         let write_checkpoints = || self.directories.write_checkpoints(log_dir, &self.all());
         let is_free = self.removed[log_dir].release(&wanted.name(), write_checkpoints);
         is_free.then(|| self.open_partition(image, topic, *index, (log_dir, Opening::New), config, now))
@@ -246,6 +261,11 @@ impl Replicas {
         let ended = std::mem::take(&mut *self.creations.ended.lock());
         let (mut opened, mut behind, mut unwanted) = (Vec::new(), Vec::new(), Vec::new());
         for (wanted, partition) in ended {
+            // The name of an unwanted log stays busy until its removal, so that its topic does not count as gone.
+            if partition.is_some() && wanted.existing_log_dir.is_none() && image.deleted.get(wanted.topic.id).is_some()
+            {
+                self.leaving.lock().insert(wanted.name());
+            }
             self.creations.in_progress.lock().remove(&wanted.case_folded_name());
             let registration = image.topics.partition_by_id(wanted.topic.id, wanted.index);
             let Some(registration) = registration.filter(|it| it.replicas.contains(&self.host.id)) else {

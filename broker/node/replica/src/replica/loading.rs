@@ -3,6 +3,7 @@
 //! | the directory | result |
 //! |---|---|
 //! | belongs to a replica of this broker | It is opened. |
+//! | belongs to a deleted topic that the metadata lists | It is kept for an undelete, or removed: see `kept`. |
 //! | has another topic id, or is not assigned to this broker | It is renamed to `-stray`, because the metadata may be older than the disk. |
 //! | is one of several copies of a replica | The copy in the assigned log dir is opened. The others become `-stray`. |
 //! | is `-stray`, has no `kept-because.tmp`, and belongs to a replica without a log | The replica fetches the records from the in-sync replicas. If there are none, it stays offline, and the broker logs the command that renames the directory back. |

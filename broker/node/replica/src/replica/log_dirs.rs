@@ -10,6 +10,7 @@ pub mod moves;
 mod quarantine;
 pub(super) mod removed_names;
 mod space;
+mod undeleting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -586,7 +587,7 @@ impl Directories {
         }
     }
 
-    fn with<T>(&self, log_dir: usize, read: impl FnOnce(&LogDir) -> T) -> Option<T> {
+    pub(super) fn with<T>(&self, log_dir: usize, read: impl FnOnce(&LogDir) -> T) -> Option<T> {
         self.all[log_dir].dir.read().as_ref().map(read)
     }
 }

@@ -8,6 +8,7 @@ mod catching_up;
 mod creation;
 pub mod followed;
 pub mod host;
+mod kept;
 pub mod leader;
 mod loading;
 pub mod log_dirs;
@@ -31,6 +32,7 @@ use imbl::HashMap;
 use milena_metadata::image::{ConfigResourceType, MetadataDelta, MetadataImage, PartitionRegistration, TopicImage};
 use milena_partition_core::Settings;
 use milena_protocol::{Timestamp, TopicIdPartition, TopicPartition};
+use milena_storage::kept::KeptLogs;
 use milena_storage::{LogConfig, ScheduledDeletion, StorageError};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -39,6 +41,7 @@ use uuid::Uuid;
 use crate::env::{self, FewTasks, Threads};
 use creation::{Creations, LogToOpen};
 use host::Host;
+use kept::Kept;
 use log_dirs::Directories;
 use log_dirs::deletions::Deletions;
 use log_dirs::moves::Moves;
@@ -61,6 +64,8 @@ pub trait TopicSettings: Send + Sync + std::fmt::Debug {
     fn producer_id_expiration_ms(&self, image: &MetadataImage) -> i64;
     /// `replica.lag.time.max.ms`
     fn replica_lag_time_max_ms(&self) -> i64;
+    /// `delete.topic.retention.ms`
+    fn delete_topic_retention_ms(&self, image: &MetadataImage) -> i64;
 }
 
 fn lead_or_follow(partition: &Partition, registration: &PartitionRegistration, image: &MetadataImage) {
@@ -142,6 +147,8 @@ pub struct Replicas {
     removed: Vec<RemovedNames>,
     /// The removed partitions whose directory still exists. No new partition with such a name is created meanwhile.
     leaving: Mutex<BTreeSet<TopicPartition>>,
+    /// The logs of deleted topics.
+    kept: Kept,
 }
 
 impl Replicas {
@@ -150,11 +157,13 @@ impl Replicas {
         host: Arc<Host>,
         settings: Arc<dyn TopicSettings>,
         directories: Arc<Directories>,
+        kept: Arc<KeptLogs>,
         now: Timestamp,
     ) -> Self {
         let replicas = Self {
             applied: watch::Sender::new(host.image().offset),
             removed: directories.iter().map(|_| RemovedNames::default()).collect(),
+            kept: Kept::new(kept, directories.len()),
             creations: Creations::new(directories.len()),
             threads: directories.iter().map(|_| Threads::new(THREADS_MAX)).collect(),
             host,
@@ -444,6 +453,7 @@ impl Replicas {
         let close = |log_dir: usize| {
             let own: Vec<_> = partitions.iter().filter(|partition| partition.log_dir() == log_dir).collect();
             let clean = close_all(&own, now);
+            while self.sync_next_kept(log_dir) {}
             // New checkpoints could omit a log that is being opened. With the old ones, the next startup recovers as after a crash.
             if self.creations.is_reopening_in(log_dir) {
                 return;

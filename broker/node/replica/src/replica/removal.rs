@@ -1,19 +1,24 @@
 //! Removes the partitions that the metadata no longer assigns to this broker, and their logs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use milena_integrity::Integrity;
+use milena_metadata::deleted::DeletedState;
 use milena_metadata::image::{MetadataImage, TopicImage};
 use milena_metadata::mirror::MirroredPartition;
 use milena_protocol::{Offset, Timestamp, TopicIdPartition, TopicPartition};
 use milena_storage::{Log, Reason};
+use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use super::Replicas;
+use super::catching_up::join_unless_stuck;
 use super::loading::strays;
 use super::partition::Partition;
 use super::repair::reassigned_logs;
+use crate::env;
 
 impl Replicas {
     /// Removes the partitions of deleted topics, and renames their directories in parallel.
@@ -25,6 +30,13 @@ impl Replicas {
     ) {
         let mut partitions = Vec::new();
         for topic in topics.values() {
+            partitions.extend(self.of_topic(topic.id).unwrap_or_default().values().map(Arc::clone));
+        }
+        // A kept log needs its findings and its checkpoint entries.
+        Box::pin(self.keep_unopened(image, topics)).await;
+        self.remove(image, partitions, now).await;
+
+        for topic in topics.values() {
             for index in topic.partitions.keys() {
                 self.host.forget_findings(TopicIdPartition::new(topic.id, *index));
                 let name = TopicPartition::new(Arc::clone(&topic.name), *index);
@@ -32,16 +44,52 @@ impl Replicas {
                     self.note_removed(&name);
                 }
             }
-            partitions.extend(self.of_topic(topic.id).unwrap_or_default().values().map(Arc::clone));
         }
-        self.remove(image, partitions, now).await;
+    }
+
+    /// Keeps the logs of deleted topics that could not be opened.
+    async fn keep_unopened(self: &Arc<Self>, image: &MetadataImage, topics: &BTreeMap<Uuid, Arc<TopicImage>>) {
+        if !strays::is_same_history(&self.image(), image, self.host.id, self.host.broker_epoch) {
+            return;
+        }
+
+        let mut tasks = JoinSet::new();
+        for topic in topics.values().filter(|topic| !self.creations.has_topic(topic.id)) {
+            let Some(deleted) = image.deleted.get(topic.id).filter(|it| it.state == DeletedState::Kept) else {
+                continue;
+            };
+            for index in topic.partitions.keys() {
+                let name = TopicPartition::new(Arc::clone(&topic.name), *index);
+                let Some(log_dir) = self.directories.with_unopened(&name) else { continue };
+                // A repair may be replacing the log.
+                if !self.leaving.lock().insert(name.clone()) {
+                    continue;
+                }
+                let deleted = Arc::clone(deleted);
+                tasks.spawn(Arc::clone(self).in_log_dir(log_dir, move |this| {
+                    this.keep_closed(log_dir, &name, &deleted, false);
+                    this.directories.sync(log_dir);
+                    this.leaving.lock().remove(&name);
+                }));
+            }
+        }
+        join_unless_stuck(&mut tasks).await;
+        tasks.detach_all();
+    }
+
+    /// Runs `work` on one of the threads that a log dir has for metadata changes.
+    async fn in_log_dir(self: Arc<Self>, log_dir: usize, work: impl FnOnce(&Self) + Send + 'static) {
+        let thread = self.threads[log_dir].permit().await;
+        // Only a panic makes it fail.
+        _ = env::spawn_blocking(thread, move || work(&self)).await;
     }
 
     /// Removes partitions and their logs.
     ///
     /// A log that may be newer than `image` is kept as `-stray`. So is the log of a mirrored topic that was deleted:
     /// only a recovery deletes such a topic, and its source may lack any of the records. The log of a reassigned
-    /// partition is kept until another broker proves that it has the records.
+    /// partition is kept until another broker proves that it has the records. The log of any other deleted topic is
+    /// kept for an undelete if the metadata says so. This call does not wait for its sync.
     pub(super) async fn remove(
         self: &Arc<Self>,
         image: &MetadataImage,
@@ -52,9 +100,14 @@ impl Replicas {
             Some(_) => Reason::Moved,
             None => Reason::TopicDeleted,
         };
+        let mut kept = Vec::new();
         for partition in &partitions {
-            partition.is_removed.store(true, Ordering::Release);
-            self.note_removed(&partition.topic_partition);
+            // The checkpoints list a kept log until its note has their offsets.
+            if self.kept_since(image, partition.topic_id).is_some() {
+                kept.push(Arc::clone(partition));
+            } else {
+                self.unlist(partition);
+            }
             self.leaving.lock().insert(partition.topic_partition.clone());
             if reason_for(partition) == Reason::TopicDeleted { partition.delete() } else { partition.retire() }
         }
@@ -69,6 +122,8 @@ impl Replicas {
             let this = Arc::clone(self);
             let topic_id = partition.topic_id;
             let index = partition.topic_partition.partition;
+            let deleted_ms = self.kept_since(image, topic_id);
+            let is_sound = self.host.integrity.of(partition.id(), Integrity::may_give_log);
 
             // A broker that was stalled during the recovery knows only the next copy with this name.
             let successor = image.topics.by_name(&partition.topic_partition.topic);
@@ -102,7 +157,7 @@ impl Replicas {
                         if !this.await_proof(&partition, log, (successor, committed_end), reason) {
                             this.keep_log(&partition, log, None, now);
                         }
-                    } else {
+                    } else if !deleted_ms.is_some_and(|since| this.keep_open(&partition, log, since, is_sound)) {
                         this.delete_log(&partition, log, reason);
                     }
                 };
@@ -111,6 +166,24 @@ impl Replicas {
             }
         };
         self.unless_stuck(partitions, remove).await;
+
+        // One sync covers all renames in a log dir.
+        let mut syncs = JoinSet::new();
+        let log_dirs: BTreeSet<usize> = kept.iter().map(|partition| partition.log_dir()).collect();
+        for log_dir in log_dirs.into_iter().filter(|it| !self.directories.get(*it).health.progress.hangs()) {
+            syncs.spawn(Arc::clone(self).in_log_dir(log_dir, move |this| this.directories.sync(log_dir)));
+        }
+        for partition in &kept {
+            self.unlist(partition);
+        }
+        join_unless_stuck(&mut syncs).await;
+        syncs.detach_all();
+    }
+
+    /// Takes a partition out of all later checkpoints.
+    fn unlist(&self, partition: &Partition) {
+        partition.is_removed.store(true, Ordering::Release);
+        self.note_removed(&partition.topic_partition);
     }
 
     /// Records a removed name for all log dirs, because two log dirs list it after a move. Call it when no new

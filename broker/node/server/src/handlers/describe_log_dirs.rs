@@ -1,8 +1,8 @@
 //! DescribeLogDirs (key 35): the log dir and the size of each replica on this broker.
 //!
 //! Versions 0-5: v2 flexible, v4 total and usable bytes (KIP-827), v5 cordoned dirs (KIP-1066). A null list of topics
-//! means all, and an empty list none. Unknown partitions are omitted. A disk that hangs reports the sizes -1. Source:
-//! `ReplicaManager.describeLogDirs`.
+//! means all, and an empty list none. Unknown partitions are omitted. A disk that hangs reports the sizes -1. The kept logs
+//! of deleted topics count as usable bytes. Source: `ReplicaManager.describeLogDirs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! Finds the logs of this broker's partitions at startup, by matching the directories in the log dirs with the
 //! metadata.
 //!
-//! No log is deleted here, because the metadata may be older than the disk. A log that the metadata does not assign to
-//! this broker is renamed to `-stray`, as `LogManager.loadLog` does. If a partition has several directories,
-//! `duplicates` chooses one.
+//! Only logs that the metadata lists as deleted are removed here, because the metadata may be older than the disk. A log
+//! that the metadata does not assign to this broker is renamed to `-stray`, as `LogManager.loadLog` does. If a partition
+//! has several directories, `duplicates` chooses one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -20,6 +20,7 @@ use milena_storage::{Reason, ScheduledDeletion};
 use super::missing_logs::{Assigned, Evidence, Others, Verdict};
 use super::strays::knows_broker;
 use crate::events::{self, Event};
+use crate::replica::kept::undeleting::Origin;
 use crate::replica::{Opening, Replicas, StartupLog};
 
 /// The directories of the partitions that the metadata knows.
@@ -61,7 +62,9 @@ impl Replicas {
         let mut candidates = Candidates::default();
         for log_dir in 0..self.directories.len() {
             for directory in self.directories.partitions(log_dir) {
-                self.classify(image, log_dir, directory, &mut candidates, &mut found);
+                if let Some(directory) = self.classify_deleted(image, log_dir, directory) {
+                    self.classify(image, log_dir, directory, &mut candidates, &mut found);
+                }
             }
         }
 
@@ -206,7 +209,16 @@ impl Replicas {
                         self.directories.increment_partitions(*log_dir);
                         (Some(*log_dir), Opening::Existing)
                     }
-                    None => (self.log_dir_for_missing_log(topic, *index, registration, found), Opening::New),
+                    None => match self.origin(image, topic, *index) {
+                        Origin::Empty => {
+                            (self.log_dir_for_missing_log(topic, *index, registration, found), Opening::New)
+                        }
+                        Origin::Kept(log_dir) => {
+                            self.directories.increment_partitions(log_dir);
+                            (Some(log_dir), Opening::New)
+                        }
+                        Origin::Missing => (None, Opening::New),
+                    },
                 };
                 if let Some(log_dir) = log_dir {
                     logs.entry(log_dir).or_default().push((Arc::clone(topic), *index, opening));

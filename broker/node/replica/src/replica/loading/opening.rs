@@ -191,8 +191,11 @@ impl Replicas {
         let topic_partition = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
         let load = self.to_load(image, topic, index, config, now);
 
-        let mut opened = match opening {
-            Opening::Existing => {
+        let source = self.open_source(image, topic, (log_dir, opening), &load)?;
+        let opening = if source.is_some() { Opening::Existing } else { opening };
+        let mut opened = match (source, opening) {
+            (Some(opened), _) => opened,
+            (None, Opening::Existing) => {
                 let stored = self.directories.recovery_point(log_dir, &topic_partition);
                 let opened = self.directories.open_log(log_dir, load, image)?;
                 let end = opened.log.log_end_offset();
@@ -212,7 +215,7 @@ impl Replicas {
                 }
                 opened
             }
-            Opening::New => self.directories.create_log(log_dir, load, image)?,
+            (None, Opening::New) => self.directories.create_log(log_dir, load, image)?,
         };
 
         if opening == Opening::New {

@@ -7,7 +7,7 @@ use milena_metadata::MetadataImage;
 
 /// Whether the image contains the broker's current registration. If so, it includes all metadata that the broker
 /// received earlier.
-pub(super) fn knows_broker(image: &MetadataImage, id: i32, broker_epoch: i64) -> bool {
+pub(in crate::replica) fn knows_broker(image: &MetadataImage, id: i32, broker_epoch: i64) -> bool {
     image.brokers.get(id).is_some_and(|broker| broker.epoch == broker_epoch)
 }
 

@@ -13,8 +13,8 @@ use crate::env;
 const SPACE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Directories {
-    /// Queries the disk on another thread, one query at a time. Returns `None` if the disk fails or does not respond.
-    /// Cancel-safe.
+    /// Queries the disk on another thread, one query at a time. The kept logs of deleted topics count as free. Returns
+    /// `None` if the disk fails or does not respond. Cancel-safe.
     pub async fn space(&self, log_dir: usize) -> Option<Space> {
         let directory = &self.all[log_dir];
         if directory.health.progress.hangs() && directory.space_query.available_permits() == 0 {
