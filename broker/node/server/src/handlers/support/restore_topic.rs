@@ -112,6 +112,7 @@ async fn serve(
         }
         Request::Replace { topic, replaced, .. } => {
             admit_replacement(context, &topic, replaced)?;
+            Box::pin(check_kept(context.node, &topic.name, replaced)).await?;
             let status = Box::pin(begin(context, topic, Some(replaced), validate_only)).await?;
             Response { status, ..Response::default() }
         }
@@ -151,7 +152,7 @@ fn admit(context: &Context<'_>, topic: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The checks of DeleteTopics, and those that only a broker can make.
+/// The checks of DeleteTopics. A restore also never replaces its own topic.
 fn admit_replacement(context: &Context<'_>, topic: &NewTopic, replaced: Replaced) -> Result<(), Failure> {
     let (node, image, name) = (context.node, context.node.image(), &topic.name);
     if !OnCluster::listed(Delete).allows(context) {
@@ -172,6 +173,32 @@ fn admit_replacement(context: &Context<'_>, topic: &NewTopic, replaced: Replaced
     if image.mirrors.restore_id(replaced.topic_id) == Some(topic.restore_id) {
         let message = format!("This restore has created the topic {name:.249}, so it does not replace it.");
         return Err(Failure::new(ResponseError::TopicAlreadyExists, message));
+    }
+    Ok(())
+}
+
+/// The controller knows neither the brokers' free space nor their static configs.
+async fn check_kept(node: &Node, name: &str, replaced: Replaced) -> Result<(), Failure> {
+    let image = node.image();
+    let Some(topic) = image.topics.by_name(name).filter(|topic| topic.id == replaced.topic_id) else { return Ok(()) };
+    if replaced.may_be_lost {
+        return Ok(());
+    }
+    let replies = deleted_topics::can_keep(node).await;
+    for broker in topic.partitions.values().flat_map(|partition| &partition.replicas) {
+        match replies.get(broker) {
+            None | Some(Ok(true)) => {}
+            Some(Ok(false)) => {
+                let message = format!(
+                    "The present topic '{name}' would not be kept, because broker {broker} is short of disk space, or \
+                     its delete.topic.retention.ms is 0. To delete it for good, add --accept-not-kept."
+                );
+                return Err(Failure::new(ResponseError::PolicyViolation, message));
+            }
+            Some(Err(reason)) => {
+                return Err(Failure::new(ResponseError::RequestTimedOut, format!("Broker {broker} {reason}.")));
+            }
+        }
     }
     Ok(())
 }
