@@ -1,6 +1,7 @@
 //! Clients of a broker whose disks fail, fill up or rot, on simulated disks: what they are told, and what goes on.
 
 mod descriptors;
+mod kept;
 mod removed_names;
 
 use std::io;

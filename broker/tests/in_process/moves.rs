@@ -19,6 +19,7 @@ fn start(disk: &SimDisk) -> (InProcess, Client) {
         "log.dirs=/one,/two,/three
          # What has moved leaves nothing in its old place for long.
          log.segment.delete.delay.ms=0
+         delete.topic.retention.ms=0
          {NO_BACKGROUND_WRITES}"
     ));
     let broker = InProcess::start(config, disk.clone(), 4);

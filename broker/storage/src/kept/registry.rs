@@ -53,7 +53,7 @@ struct Entry {
     unsynced: Option<Unsynced>,
     /// Whether an undelete of its topic has begun.
     is_needed: bool,
-    /// Whether a thread is removing or renaming it, or its removal has failed.
+    /// Whether a thread is removing or renaming it, or its removal or its log dir has failed.
     is_taken: bool,
 }
 
@@ -115,10 +115,6 @@ impl KeptLogs {
         topics
     }
 
-    pub fn bytes_in(&self, log_dir: usize) -> u64 {
-        self.logs.lock().values().filter(|it| it.log_dir == log_dir && !it.is_taken).map(|it| it.log.bytes).sum()
-    }
-
     /// The bytes on a [device](crate::disk::Space::device).
     pub fn bytes_on(&self, device: u64) -> u64 {
         self.logs.lock().values().filter(|it| it.device == device && !it.is_taken).map(|it| it.log.bytes).sum()
@@ -127,6 +123,13 @@ impl KeptLogs {
     /// The logs of a topic that an undelete needs are the last to be removed for space.
     pub fn set_needed(&self, topic_id: Uuid, is_needed: bool) {
         self.logs.lock().range_mut(of_topic(topic_id)).for_each(|(_, it)| it.is_needed = is_needed);
+    }
+
+    /// Hides the logs of a log dir that has failed. Their files stay.
+    pub fn give_up(&self, log_dir: usize) {
+        for entry in self.logs.lock().values_mut().filter(|it| it.log_dir == log_dir) {
+            entry.is_taken = true;
+        }
     }
 
     /// Syncs one log of a log dir. Returns false if none needs that.

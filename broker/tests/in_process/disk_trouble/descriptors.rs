@@ -15,6 +15,7 @@ fn start_scarce(disks: &Disks) -> InProcess {
          log.initial.task.delay.ms=0
          log.retention.check.interval.ms=1
          log.segment.delete.delay.ms=0
+         delete.topic.retention.ms=0
          log.cleaner.backoff.ms=10
          log.cleaner.min.cleanable.ratio=0
          log.flush.offset.checkpoint.interval.ms=1

@@ -75,11 +75,6 @@ impl Replicas {
         Arc::clone(self.kept.logs.disk())
     }
 
-    /// The size of the kept logs in a log dir.
-    pub fn kept_bytes(&self, log_dir: usize) -> u64 {
-        self.kept.logs.bytes_in(log_dir)
-    }
-
     /// The size of the kept logs on a device. The space of a log dir counts them as free.
     pub fn kept_bytes_on(&self, device: u64) -> u64 {
         self.kept.logs.bytes_on(device)

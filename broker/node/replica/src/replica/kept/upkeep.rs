@@ -25,6 +25,7 @@ impl Replicas {
     /// I/O.
     pub(crate) fn maintain_kept(&self, log_dir: usize, now: Timestamp) -> bool {
         if self.directories.get(log_dir).health.is_offline() {
+            self.kept.logs.give_up(log_dir);
             return false;
         }
 
