@@ -21,7 +21,7 @@ use super::{PARTITIONS, TOPICS, TRANSACTIONAL};
 use crate::{Outcome, crash_groups::client, testbed::nodes::PATIENCE};
 
 /// Each record of a round has its own key, and each key its partition.
-pub(super) const ROUND_RECORDS: i32 = 3 * PARTITIONS;
+const ROUND_RECORDS: i32 = 3 * PARTITIONS;
 /// The key and the value of the record that each partition gets after the undelete.
 const END: &str = "end";
 const NO_PANIC: &str = "no thread panics with this lock";

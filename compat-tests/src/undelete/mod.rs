@@ -1,7 +1,7 @@
 //! `compat undelete`: a plain, a compacted and a transactional topic are deleted under load, and come back on three nodes.
 //!
-//! Every acknowledged record must be at its offset, transactions must be whole, and a group must continue without a gap or a
-//! repeat.
+//! Every acknowledged record must be at its offset, and a group must continue without a gap or a repeat. A transaction must be
+//! whole, except in the partitions where the tool says that it aborts it.
 
 mod clients;
 
@@ -107,8 +107,9 @@ fn delete_and_undelete(nodes: &mut Nodes<'_>, tools: &Tools, delete: Delete) -> 
 
     let milena = |words: &str| Running::milena(tools, &bootstrap, words)?.succeeds();
     require_words(&milena("topics --list-deleted")?, &TOPICS)?;
+    let mut printed = String::new();
     for topic in TOPICS {
-        let printed = milena(&format!("topics --undelete --topic {topic}"))?;
+        printed.push_str(&milena(&format!("topics --undelete --topic {topic}"))?);
         require_words(&printed, &[&format!("Undeleted topic {topic}.")])?;
     }
     nodes.until_whole(&TOPICS)?;
@@ -121,8 +122,8 @@ fn delete_and_undelete(nodes: &mut Nodes<'_>, tools: &Tools, delete: Delete) -> 
     let stored = clients::read_to_ends(&clients::consumer(&bootstrap, "from-the-start", "earliest")?)?;
     for writer in writers {
         let (topic, rounds) = (writer.topic, writer.into_rounds());
-        check(topic, &rounds, &stored).map_err(|error| format!("the undeleted topic: {error}"))?;
-        check(topic, &rounds, &consumed).map_err(|error| format!("the group: {error}"))?;
+        check(topic, &rounds, &stored, &printed).map_err(|error| format!("the undeleted topic: {error}"))?;
+        check(topic, &rounds, &consumed, &printed).map_err(|error| format!("the group: {error}"))?;
     }
 
     ids().try_for_each(|id| nodes.stop(id))?;
@@ -149,8 +150,8 @@ fn build_history(nodes: &Nodes<'_>, member: &BaseConsumer, writers: &[Writer]) -
     Ok(consumed)
 }
 
-/// Compares what a `read_committed` consumer has read with what a topic's writer was told.
-fn check(topic: &str, rounds: &[Round], read: &[Record]) -> Outcome {
+/// Compares what a `read_committed` consumer has read with what a topic's writer was told, and what the tool has printed.
+fn check(topic: &str, rounds: &[Round], read: &[Record], printed: &str) -> Outcome {
     let (mut by_offset, mut ends, mut newest_of_key) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     for record in read.iter().filter(|record| record.topic == topic) {
         if ends.insert(record.partition, record.offset).is_some_and(|last| last >= record.offset) {
@@ -165,15 +166,26 @@ fn check(topic: &str, rounds: &[Round], read: &[Record]) -> Outcome {
         None => topic == COMPACTED && newest_of_key.get(record.key.as_str()).is_some_and(|it| *it > record.offset),
     };
     for round in rounds {
-        let present = round.acknowledged.iter().filter(|record| is_present(record)).count();
+        let named = named_partitions(round, printed);
+        let (aborted, others): (Vec<&Record>, Vec<&Record>) =
+            round.acknowledged.iter().partition(|record| named.contains(&record.partition));
+        let present = others.iter().filter(|record| is_present(record)).count();
         let is_right = match round.fate {
-            Fate::Visible => present == round.acknowledged.len(),
+            Fate::Visible => present == others.len(),
             Fate::Aborted => present == 0,
-            Fate::Unknown => present == 0 || present == clients::ROUND_RECORDS as usize,
+            Fate::Unknown => present == 0 || present == others.len(),
         };
-        if !is_right {
+        if !is_right || aborted.into_iter().any(is_present) {
             return Err(format!("{present} records are present of {round:?}").into());
         }
     }
     Ok(())
+}
+
+/// The partitions in which the tool has aborted a round. A coordinator cannot prove a commit of librdkafka, whose epoch stays.
+fn named_partitions(round: &Round, printed: &str) -> Vec<i32> {
+    let named = round.acknowledged.iter().filter(|Record { topic, partition, offset, .. }| {
+        printed.contains(&format!("from offset {offset} of {topic}-{partition} is aborted"))
+    });
+    named.map(|record| record.partition).collect()
 }
