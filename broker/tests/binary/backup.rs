@@ -92,7 +92,9 @@ impl Site {
     fn consume(&self, topic: &str, count: usize) -> String {
         let options =
             "--partition 0 --offset earliest --isolation-level read_committed --formatter-property print.offset=true";
-        let lines = self.nodes.run(&format!("console-consumer --topic {topic} --max-messages {count} {options}"));
+        let lines = self
+            .nodes
+            .run(&format!("console-consumer --topic {topic} --max-messages {count} --timeout-ms 60000 {options}"));
         lines.replace("Offset:", "").replace('\t', "=").replace('\n', " ")
     }
 }
