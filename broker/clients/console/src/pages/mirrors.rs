@@ -62,7 +62,7 @@ pub(super) async fn note(visit: &Visit<'_>, name: &str) -> Markup {
     let (mirrors, is_restoring) = join(read_briefly(visit), is_restoring(visit, name)).await;
     if is_restoring {
         return html! {
-            p.notice { "This topic is being restored from a backup. It serves no producer or consumer until the restore has finished." }
+            p.notice { "This topic is being restored or undeleted. It serves no producer or consumer until that has finished." }
         };
     }
     let found = mirrors.iter().find_map(|mirror| Some((mirror, mirror.topics.iter().find(|it| it.name == name)?)));

@@ -64,9 +64,9 @@ kinds! {
             cutover.",
     }
     RESTORE_UNFINISHED "restore-unfinished" Warning {
-        title: "The restore of a topic from a backup has not finished",
+        title: "The restore or undelete of a topic has not finished",
         consequence: "The topic serves no producer and no consumer, and its retention is off.",
-        cure: "If \"milena backup restore\" is still running, wait for it. Otherwise, run the same command again, and \
-            it continues. To give up, delete the topic.",
+        cure: "If \"milena backup restore\" or \"milena topics --undelete\" is still running, wait for it. Otherwise, \
+            run the same command again, and it continues. To give up, delete the topic.",
     }
 }

@@ -341,7 +341,7 @@ fn mirror_message(context: &Context<'_>, topic: &TopicImage, index: i32, code: i
     let image = context.node.image();
     image.mirrors.refuses_writes(topic.id, index)?;
     let Some(mirror) = image.mirrors.topic(topic.id)?.mirror.as_deref() else {
-        return Some(format!("The topic {} accepts writes once its restore from a backup has finished.", topic.name));
+        return Some(format!("The topic {} accepts writes once its restore or undelete has finished.", topic.name));
     };
     Some(format!("The mirror {mirror} copies the topic {} from another cluster. {rest}", topic.name))
 }
