@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixDatagram;
 use std::thread;
 
-use milena_test_nodes::{Nodes, Voters, run, until};
+use milena_test_nodes::{Nodes, Process, Voters, run, until};
 use serde_json::{Value, json};
 
 use crate::support::{self, milena};
@@ -278,7 +278,13 @@ fn a_deleted_topic_is_listed_undeleted_and_purged() {
     assert!(several.contains("--topic-id") && several.contains(&old), "{several}");
     let undelete = format!("topics --undelete --topic t --topic-id {old}");
     assert!(refusal(&undelete).contains("--replace"));
-    node.run(&format!("{undelete} --replace --dry-run"));
+
+    // A running consumer would commit its position in the third topic over the restored offset.
+    let dry_run = || node.try_run(&format!("{undelete} --replace --dry-run"));
+    let mut consumer = Process::spawn("consumer", &mut node.command(&format!("{CONSUME} 1")));
+    until("the group is named", || dry_run().stdout.contains(": g. Stop their consumers").then_some(()));
+    consumer.end("TERM");
+    until("the group has stopped", || (dry_run().code == Some(0)).then_some(()));
     assert_eq!(node.run("get-offsets --topic t"), "t:0:0\n");
     assert!(node.run(&format!("{undelete} --replace")).ends_with("\nUndeleted topic t.\n"));
     assert_eq!(node.run(&format!("{CONSUME} 198")), lines["0\n1\n".len()..]);

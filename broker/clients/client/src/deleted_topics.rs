@@ -116,15 +116,16 @@ pub fn describe(name: &str, plan: &Plan) -> Vec<String> {
         let old = old.as_deref().unwrap_or("the default");
         lines.push(format!("{name} gets {key}=-1 instead of {old}, which would delete its records at once."));
     }
-    let names = |groups: &[String]| short_list(groups.iter().map(|group| printable(group)), SHOWN_MAX);
-    if !plan.groups.is_empty() {
-        lines.push(format!("Restore the offsets of {}: {}.", counted(plan.groups.len(), "group"), names(&plan.groups)));
+    if plan.groups.is_empty() {
+        lines.push("No group has kept offsets, so consumers begin at auto.offset.reset.".to_owned());
+    } else {
+        let names = short_list(plan.groups.iter().map(|group| printable(group)), SHOWN_MAX);
+        lines.push(format!("Restore the offsets of {}: {names}.", counted(plan.groups.len(), "group")));
     }
-    if !plan.groups_to_restart.is_empty() {
-        lines.push(format!(
-            "Warning: these running groups have read the replaced topic, so restart their consumers: {}.",
-            names(&plan.groups_to_restart)
-        ));
+    if plan.lacks_offsets {
+        let warning = "Warning: group offsets may be missing, because a coordinator had too little memory, or \
+            metadata.version is below 3.5-IV0. Check each group before you start its consumers.";
+        lines.push(warning.to_owned());
     }
     lines
 }

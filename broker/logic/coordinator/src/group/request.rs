@@ -206,6 +206,8 @@ pub struct KeptGroups {
     pub groups: Vec<Arc<str>>,
     /// The groups with members that subscribe to the replaced topic, or have offsets for it.
     pub running: Vec<Arc<str>>,
+    /// Whether the topic may have had offsets that are not kept.
+    pub lacks_offsets: bool,
     /// If it is set, nothing was written, and the request may be repeated.
     pub error: Option<ResponseError>,
 }

@@ -104,8 +104,8 @@ pub struct Plan {
     pub suspended: BTreeMap<String, Option<String>>,
     /// The groups that get their offsets back.
     pub groups: Vec<String>,
-    /// The running groups that have read the replaced topic.
-    pub groups_to_restart: Vec<String>,
+    /// Whether the topic may have had offsets that are not kept.
+    pub lacks_offsets: bool,
     /// Why the replaced topic cannot be kept.
     pub replaced_not_kept: Option<String>,
 }

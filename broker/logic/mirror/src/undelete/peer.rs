@@ -28,7 +28,7 @@ pub enum Step {
     Sizes,
     /// `files`.
     Files,
-    /// `groups`, `running`, `shards` and `can_keep`.
+    /// `groups`, `running`, `lacks_offsets`, `shards` and `can_keep`.
     Groups { replaced: Option<u128> },
     /// Verifies the kept logs: `logs`.
     Logs,
@@ -55,6 +55,8 @@ pub struct Reply {
     pub groups: Vec<String>,
     /// The running groups that have read the replaced topic.
     pub running: Vec<String>,
+    /// Whether the topic may have had offsets that are not kept.
+    pub lacks_offsets: bool,
     /// Whether the broker would keep the logs of a topic that is deleted now.
     pub can_keep: bool,
     pub logs: Vec<Found>,

@@ -18,7 +18,7 @@ use milena_metadata::mirror::Parting;
 use milena_protocol::Timestamp;
 use uuid::Uuid;
 
-use super::{Committed, Key, NameId, Offsets};
+use super::{Committed, Key, NameId, OffsetCommitValue, Offsets};
 use crate::group::request::GroupReply;
 use crate::group::text::to_str_bytes;
 use crate::group::{GroupMoment, GroupShard};
@@ -44,7 +44,7 @@ pub(in crate::group) fn fetch(
     let response = match (checked, &request.topics, group) {
         (Err(error), _, _) => response.with_error_code(error.code()),
         (Ok(()), Some(topics), _) => {
-            let responses = topics.iter().map(|topic| offsets.fetch_topic(at, group, topic));
+            let responses = topics.iter().map(|topic| offsets.fetch_topic(at, &request.group_id, group, topic));
             response.with_topics(responses.collect())
         }
         (Ok(()), None, Some(group)) => response.with_topics(offsets.fetch_all(at, group)),
@@ -68,7 +68,7 @@ fn shown(offset: i64, parting: Option<Parting>, is_copy: bool, committed_at: Tim
     parting.map_or(offset, |parting| offset.max(parting.log_start))
 }
 
-fn shown_offset(at: GroupMoment<'_>, topic_id: Uuid, partition: i32, Committed { value, .. }: &Committed) -> i64 {
+fn shown_offset(at: GroupMoment<'_>, topic_id: Uuid, partition: i32, value: &OffsetCommitValue) -> i64 {
     shown(value.offset, at.image.mirrors.partition(topic_id, partition).parting, value.is_copy, value.commit_timestamp)
 }
 
@@ -88,6 +88,7 @@ impl Visible<'_> {
     fn fetch_topic(
         &self,
         at: GroupMoment<'_>,
+        group_name: &str,
         group: Option<NameId>,
         topic: &OffsetFetchRequestTopics,
     ) -> OffsetFetchResponseTopics {
@@ -95,7 +96,9 @@ impl Visible<'_> {
         let names = group.zip(self.offsets.topics.find(&topic.name));
         let partitions = topic.partition_indexes.iter().map(|&partition| {
             let key = names.map(|(group, topic)| Key { group, topic, partition });
-            let offset = key.and_then(|key| self.get(&key)).filter(|offset| offset.is_for(topic_id));
+            let committed = key.and_then(|key| self.get(&key)).filter(|offset| offset.is_for(topic_id));
+            let awaited = self.offsets.awaited(at, topic_id, group_name, partition);
+            let offset = awaited.as_ref().or(committed.map(|offset| &offset.value));
             self.partition_response(key, partition, offset.map(|it| (it, shown_offset(at, topic_id, partition, it))))
         });
         OffsetFetchResponseTopics::default()
@@ -122,7 +125,7 @@ impl Visible<'_> {
                 topic.partitions.push(self.partition_response(
                     Some(*key),
                     key.partition,
-                    Some((offset, shown_offset(at, topic_id, key.partition, offset))),
+                    Some((&offset.value, shown_offset(at, topic_id, key.partition, &offset.value))),
                 ));
             }
         }
@@ -134,7 +137,7 @@ impl Visible<'_> {
         &self,
         key: Option<Key>,
         partition: i32,
-        offset: Option<(&Committed, i64)>,
+        offset: Option<(&OffsetCommitValue, i64)>,
     ) -> OffsetFetchResponsePartitions {
         let response = OffsetFetchResponsePartitions::default()
             .with_partition_index(partition)
@@ -145,7 +148,7 @@ impl Visible<'_> {
             return response.with_error_code(ResponseError::UnstableOffsetCommit.code());
         }
         match offset {
-            Some((Committed { value, .. }, shown)) => response
+            Some((value, shown)) => response
                 .with_committed_offset(shown)
                 .with_committed_leader_epoch(value.leader_epoch)
                 .with_metadata(Some(to_str_bytes(&value.metadata))),

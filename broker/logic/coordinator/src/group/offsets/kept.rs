@@ -23,6 +23,9 @@ use crate::weight::{Weigh, fits};
 /// cluster at a lower level may return to one.
 const SKIPS_UNKNOWN_RECORDS: i16 = 9;
 
+/// The partition of the record that says that a shard has not kept all offsets of a topic. Its group is empty.
+const INCOMPLETE: i32 = -1;
+
 /// The offsets of one topic, by group and partition.
 type OfTopic = BTreeMap<(Arc<str>, i32), OffsetCommitValue>;
 
@@ -115,14 +118,41 @@ impl Offsets {
         Some(GroupRecord::KeptOffset { topic_id, group, partition, value: Some(value) })
     }
 
-    /// Returns all copies or none. The kept offsets of a shard may take as much memory as one group.
+    /// Returns all copies, or else one [`INCOMPLETE`] record for each of their topics. The kept offsets of a shard may
+    /// take as much memory as one group.
     fn within_memory(&self, at: GroupMoment<'_>, copies: Vec<GroupRecord>) -> Vec<GroupRecord> {
         let weight = |record: &GroupRecord| match record {
             GroupRecord::KeptOffset { group, value: Some(value), .. } => group.len() + value.weight(),
             _ => 0,
         };
         let after = self.kept.weight + copies.iter().map(weight).sum::<usize>();
-        if fits(self.kept.weight, after, at.memory_available) { copies } else { Vec::new() }
+        if fits(self.kept.weight, after, at.memory_available) {
+            return copies;
+        }
+
+        let mut marks = BTreeMap::new();
+        for copy in copies {
+            if let GroupRecord::KeptOffset { topic_id, value: Some(value), .. } = copy
+                && !self.kept.by_topic.get(&topic_id).is_some_and(is_incomplete)
+            {
+                let value = Some(OffsetCommitValue { metadata: Arc::default(), ..value });
+                let mark = GroupRecord::KeptOffset { topic_id, group: Arc::default(), partition: INCOMPLETE, value };
+                marks.insert(topic_id, mark);
+            }
+        }
+        marks.into_values().collect()
+    }
+
+    /// The offset that an unfinished undelete is going to write for a group. A running consumer may ask before that.
+    pub(super) fn awaited(
+        &self,
+        at: GroupMoment<'_>,
+        topic_id: Uuid,
+        group: &str,
+        partition: i32,
+    ) -> Option<OffsetCommitValue> {
+        let kept = self.kept.by_topic.get(&at.image.undeleting(topic_id)?.id)?;
+        restored(at, topic_id, partition, kept.get(&(Arc::<str>::from(group), partition))?)
     }
 
     /// The offsets of a deleted topic, once `copies` are written.
@@ -137,6 +167,22 @@ impl Offsets {
         }
         offsets
     }
+}
+
+fn is_incomplete(offsets: &OfTopic) -> bool {
+    offsets.contains_key(&(Arc::<str>::default(), INCOMPLETE))
+}
+
+/// A kept offset as an offset of the undeleted topic; `None` unless the partition exists and is still closed.
+fn restored(at: GroupMoment<'_>, topic_id: Uuid, partition: i32, old: &OffsetCommitValue) -> Option<OffsetCommitValue> {
+    let image = at.image;
+    let exists = image.topics.by_id(topic_id)?.partitions.contains_key(&partition);
+    if !exists || image.mirrors.refuses_writes(topic_id, partition).is_none() {
+        return None;
+    }
+    let end = image.undelete_source(topic_id, partition).map_or(0, |source| source.log_end_offset);
+    let (offset, leader_epoch) = if old.offset > end { (end, NO_LEADER_EPOCH) } else { (old.offset, old.leader_epoch) };
+    Some(OffsetCommitValue { offset, leader_epoch, commit_timestamp: at.wall, topic_id, ..old.clone() })
 }
 
 /// The id of the topic for which an offset was committed. Older records have only the name, which the `deleted` topics
@@ -197,7 +243,9 @@ pub(in crate::group) fn list_kept(
     replaced: Option<Uuid>,
 ) -> Outcome<GroupShard> {
     let (image, offsets) = (at.image, &shard.offsets);
-    let groups = receivers(shard, &offsets.kept_after(&offsets.copies(at), topic_id));
+    let kept = offsets.kept_after(&offsets.copies(at), topic_id);
+    let groups = receivers(shard, &kept);
+    let lacks_offsets = is_incomplete(&kept) || image.features.metadata_version() < SKIPS_UNKNOWN_RECORDS;
 
     let name_of = |id: Uuid| {
         let live = image.topics.by_id(id).map(|topic| &topic.name);
@@ -211,12 +259,12 @@ pub(in crate::group) fn list_kept(
             }
         }
     }
-    Outcome::reply(GroupReply::Kept(KeptGroups { groups, running, error: None }))
+    Outcome::reply(GroupReply::Kept(KeptGroups { groups, running, lacks_offsets, error: None }))
 }
 
 /// The groups of these offsets. A share group cannot have offsets.
 fn receivers(shard: &GroupShard, kept: &OfTopic) -> Vec<Arc<str>> {
-    let names: BTreeSet<_> = kept.keys().map(|(group, _)| group).collect();
+    let names: BTreeSet<_> = kept.keys().filter(|key| key.1 != INCOMPLETE).map(|(group, _)| group).collect();
     names.into_iter().filter(|name| !matches!(shard.groups.get(*name), Some(Group::Share(_)))).cloned().collect()
 }
 
@@ -234,16 +282,10 @@ pub(in crate::group) fn restore_kept(shard: &GroupShard, at: GroupMoment<'_>, to
     let kept = shard.offsets.kept_after(&records, entry.id);
     let groups = receivers(shard, &kept);
     for ((group, partition), old) in kept {
-        let is_closed =
-            topic.partitions.contains_key(&partition) && image.mirrors.refuses_writes(topic_id, partition).is_some();
-        if !is_closed || groups.binary_search(&group).is_err() {
-            continue;
+        let value = restored(at, topic_id, partition, &old);
+        if value.is_some() && groups.binary_search(&group).is_ok() {
+            records.push(GroupRecord::OffsetCommit { group, topic: Arc::clone(&topic.name), partition, value });
         }
-        let end = image.undelete_source(topic_id, partition).map_or(0, |source| source.log_end_offset);
-        let (offset, leader_epoch) =
-            if old.offset > end { (end, NO_LEADER_EPOCH) } else { (old.offset, old.leader_epoch) };
-        let value = Some(OffsetCommitValue { offset, leader_epoch, commit_timestamp: at.wall, topic_id, ..old });
-        records.push(GroupRecord::OffsetCommit { group, topic: Arc::clone(&topic.name), partition, value });
     }
     Outcome { records, is_divisible: true, ..reply(KeptGroups { groups, ..KeptGroups::default() }) }
 }

@@ -155,6 +155,17 @@ fn an_offset_ends_with_the_log_and_an_open_partition_stays_as_it_is() {
     assert_eq!(restore(&mut groups), 8);
 }
 
+/// Without an offset, it would begin at `auto.offset.reset` when the topic opens.
+#[test]
+fn a_consumer_gets_its_offset_before_the_undelete_has_written_it() {
+    let mut groups = committed(33, OLD);
+    publish(&mut groups, &deletion(OLD));
+    assert!(!ask(&mut groups, GroupRequest::ListKept { topic_id: OLD, replaced: None }).lacks_offsets);
+    begin_undelete(&mut groups, 9);
+    assert_eq!([groups.fetch(true, "g", "t", 0), groups.fetch(false, "g", "t", 0)], [(5, 0); 2]);
+    assert_eq!(groups.fetch(true, "other", "t", 0), (-1, 0));
+}
+
 #[test]
 fn a_purge_removes_the_kept_offsets() {
     let [mut running, mut absent] = [committed(33, OLD), committed(33, OLD)];
@@ -176,6 +187,8 @@ fn a_deletion_keeps_nothing_without_memory_or_for_an_old_kafka() {
     for mut groups in [old, full] {
         publish(&mut groups, &deletion(OLD));
         assert!(!is_listed(&mut groups) && groups.fetch_all("g").is_empty());
+        groups.reload();
+        assert!(ask(&mut groups, GroupRequest::ListKept { topic_id: OLD, replaced: None }).lacks_offsets);
     }
 }
 

@@ -161,6 +161,7 @@ async fn call_groups(node: &Node, request: impl Fn() -> GroupRequest) -> Result<
             return Err(format!("cannot restore the offsets of its groups ({error})"));
         }
         reply.shards.push(index);
+        reply.lacks_offsets |= kept.lacks_offsets;
         reply.groups.extend(kept.groups.iter().map(ToString::to_string));
         reply.running.extend(kept.running.iter().map(ToString::to_string));
     }

@@ -14,6 +14,7 @@ use milena_mirror::undelete::api::{Plan, Response, Wanted};
 use milena_mirror::undelete::peer::{Reply, Step};
 use milena_mirror::undelete::plan::{Draft, continued};
 use milena_protocol::kafka_uuid;
+use milena_utils::text::printable;
 use uuid::Uuid;
 
 use super::peers::{ask_all, ask_coordinators};
@@ -24,6 +25,9 @@ use crate::handlers::support::permission::{OnCluster, OnGroup};
 use crate::handlers::support::throttling::mutation_payer;
 use crate::node::Node;
 use crate::registry_topic::{PROTECTED, REFUSED};
+
+/// Maximum groups that a refusal names.
+const GROUPS_SHOWN_MAX: usize = 100;
 
 /// Whether a request creates the topic.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,9 +65,8 @@ pub(super) async fn begin(context: &Context<'_>, wanted: &Wanted, mode: Mode) ->
         None => Box::pin(create(context, &entry, wanted, replaced, &replies, mode)).await?,
     };
 
-    let mut groups_to_restart = names(&replies, |reply| &reply.running);
-    groups_to_restart.retain(|group| OnGroup::listed(Describe).allows(context, group));
-    Ok(Response::Plan(Box::new(Plan { groups: names(&replies, |reply| &reply.groups), groups_to_restart, ..plan })))
+    let lacks_offsets = replies.values().any(|reply| reply.lacks_offsets);
+    Ok(Response::Plan(Box::new(Plan { groups: names(&replies, |reply| &reply.groups), lacks_offsets, ..plan })))
 }
 
 pub(super) async fn finish(context: &Context<'_>, topic_id: Uuid) -> Result<Response, Failure> {
@@ -140,6 +143,10 @@ async fn create(
         return Err(Failure::new(ResponseError::TopicAlreadyExists, message));
     }
 
+    if live.is_some() {
+        check_stopped(context, replies)?;
+    }
+
     let Draft { sources, configs, mut plan, .. } = Box::pin(draft(node, entry)).await?;
     plan.replaced_not_kept = live.and_then(|live| why_lost(node, &image, live, replies));
     if mode == Mode::Begin {
@@ -161,6 +168,25 @@ async fn create(
     let undelete = node.image().deleted.get(entry.id).and_then(|entry| entry.undelete.clone());
     let undelete = undelete.filter(|undelete| undelete.sources == sources).ok_or_else(changed)?;
     Ok(Plan { new_topic_id: Some(kafka_uuid::encode(undelete.topic_id)), ..plan })
+}
+
+/// A running consumer keeps its position from the replaced topic, and commits it over the restored offset. A later
+/// restart cannot repair that.
+fn check_stopped(context: &Context<'_>, replies: &BTreeMap<i32, Reply>) -> Result<(), Failure> {
+    let running = names(replies, |reply| &reply.running);
+    if running.is_empty() {
+        return Ok(());
+    }
+    let shown = running.iter().take(GROUPS_SHOWN_MAX).map(|group| {
+        let is_visible = OnGroup::listed(Describe).allows(context, group);
+        if is_visible { format!("{:.249}", printable(group)) } else { "one that you may not describe".to_owned() }
+    });
+    let message = format!(
+        "These groups read the present topic, and would skip or repeat records: {}. Stop their consumers, repeat the \
+         undelete, and start them again. A stopped consumer may stay a member until its session expires.",
+        shown.collect::<Vec<_>>().join(", ")
+    );
+    Err(Failure::new(ResponseError::PolicyViolation, message))
 }
 
 async fn draft(node: &Node, entry: &DeletedTopic) -> Result<Draft, Failure> {
