@@ -8,8 +8,8 @@
 //! A directory is kept if it has such a name and a valid note with the same id. The note is synced before the rename,
 //! and the records after it, so that the name is free at once. A removal begins with the note.
 //!
-//! The note is `<topic id> <log start> <log end> <high watermark> <first dirty offset> <CRC-32C>\n`, with -1 for none.
-//! One more byte follows, `y` if the log is intact. It is overwritten in place, so no crash can tear the note.
+//! The note is `<topic id> <log start> <log end> <high watermark> <first dirty offset> <closed bytes> <CRC-32C>\n`, with
+//! -1 for none. One more byte follows, `y` if the log is intact. It is overwritten in place, so no crash can tear the note.
 
 mod reclaiming;
 mod registry;
@@ -21,7 +21,7 @@ use milena_protocol::types::{Offset, TopicPartition};
 use uuid::Uuid;
 
 use crate::checkpoint::{PARTITION_METADATA, encode_partition_metadata};
-use crate::disk::{Disk, Open};
+use crate::disk::{DirEntry, Disk, Open};
 use crate::error::DiskError;
 use crate::log::Log;
 use crate::log_dir::{LogDir, OffsetCheckpoint};
@@ -46,6 +46,8 @@ pub struct KeptLog {
     pub partition: i32,
     /// The size of its files.
     pub bytes: u64,
+    /// The size of all segments but the last, when it was kept. In a compacted log, no offset shows that one is missing.
+    pub closed_bytes: u64,
     /// The records below were deleted on purpose. The first segment may begin above it.
     pub log_start_offset: Offset,
     /// `None` if it is unknown, or if a power cut may have shortened the log.
@@ -73,8 +75,10 @@ impl KeptLog {
         let is_sound = is_sound && !log.is_offline();
         let is_synced = log.unflushed_records() == 0;
         let (path, reader) = (log.dir(), log.reader());
+        let listing = list(disk, &path)?;
         let mut kept = KeptLog {
-            bytes: size_of_files(disk, &path)?,
+            bytes: listing.iter().map(|entry| entry.len).sum(),
+            closed_bytes: closed_bytes(&listing),
             path,
             topic_id,
             partition: log.topic_partition().partition,
@@ -114,8 +118,10 @@ impl KeptLog {
                 let checkpointed = |checkpoint| log_dir.checkpointed(checkpoint, name);
                 let clean_end = checkpointed(OffsetCheckpoint::RecoveryPoint).filter(|_| log_dir.was_clean_shutdown());
                 let is_synced = clean_end.is_some() || disk.metadata(&path.join(SYNCED_MARK)).is_ok();
+                let listing = list(disk, &path)?;
                 let kept = KeptLog {
-                    bytes: size_of_files(disk, &path)?,
+                    bytes: listing.iter().map(|entry| entry.len).sum(),
+                    closed_bytes: closed_bytes(&listing),
                     path,
                     topic_id,
                     partition: name.partition,
@@ -153,9 +159,9 @@ impl KeptLog {
 
     /// The note without its last byte.
     fn note_line(&self) -> String {
-        let Self { topic_id, log_start_offset, high_watermark, .. } = self;
+        let Self { topic_id, log_start_offset, high_watermark, closed_bytes, .. } = self;
         let (end, dirty) = (self.log_end_offset.unwrap_or(-1), self.first_dirty_offset.unwrap_or(-1));
-        let fields = format!("{} {log_start_offset} {end} {high_watermark} {dirty}", topic_id.simple());
+        let fields = format!("{} {log_start_offset} {end} {high_watermark} {dirty} {closed_bytes}", topic_id.simple());
         format!("{fields} {:08x}\n", crc32c::crc32c(fields.as_bytes()))
     }
 
@@ -236,7 +242,17 @@ pub fn purge(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
 /// # Errors
 /// A disk operation fails.
 pub fn size_of_files(disk: &dyn Disk, dir: &Path) -> Result<u64, DiskError> {
-    Ok(disk.read_dir(dir).map_err(DiskError::new("list", dir))?.iter().map(|entry| entry.len).sum())
+    Ok(list(disk, dir)?.iter().map(|entry| entry.len).sum())
+}
+
+fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<DirEntry>, DiskError> {
+    disk.read_dir(dir).map_err(DiskError::new("list", dir))
+}
+
+/// The size of all segments but the last.
+pub(crate) fn closed_bytes(listing: &[DirEntry]) -> u64 {
+    let segments = listing.iter().filter(|entry| entry.name.strip_suffix(LOG).and_then(parse_offset).is_some());
+    segments.rev().skip(1).map(|entry| entry.len).sum()
 }
 
 /// Returns `None` unless the directory has a valid note with this topic id.
@@ -248,13 +264,14 @@ fn read_note(disk: &dyn Disk, dir: &Path, topic_id: Uuid, partition: i32) -> Res
         found => found.and_then(|_| disk.read(&path)).map_err(DiskError::new("read", &path))?,
     };
     let text = String::from_utf8_lossy(&bytes);
-    let offsets: Vec<Offset> = text.split(' ').skip(1).take(4).filter_map(|field| field.parse().ok()).collect();
-    let [log_start_offset, end, high_watermark, dirty] = offsets[..] else { return Ok(None) };
+    let numbers: Vec<i64> = text.split(' ').skip(1).take(5).filter_map(|field| field.parse().ok()).collect();
+    let [log_start_offset, end, high_watermark, dirty, closed_bytes] = numbers[..] else { return Ok(None) };
     let mut kept = KeptLog {
         path: dir.to_owned(),
         topic_id,
         partition,
         bytes: size_of_files(disk, dir)?,
+        closed_bytes: closed_bytes.unsigned_abs(),
         log_start_offset,
         log_end_offset: (end >= 0).then_some(end),
         high_watermark,

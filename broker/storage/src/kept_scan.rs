@@ -1,6 +1,6 @@
 //! Verifies the kept log of a deleted topic. It reads every batch once, and changes no file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use crate::checkpoint::{LEADER_EPOCH_CHECKPOINT, decode_epochs};
 use crate::disk::{Disk, Open};
 use crate::error::DiskError;
-use crate::kept::KeptLog;
+use crate::kept::{KeptLog, closed_bytes};
 use crate::leader_epochs::LeaderEpochs;
 use crate::replay::end_txn_of;
 use crate::scan::{BatchScan, ScanError, ScannedBatch};
-use crate::segment::{LOG, WIDE_GAP, parse_offset};
+use crate::segment::{INDEX, LOG, WIDE_GAP, parse_offset};
 
 /// Maximum leader epochs in a result.
 const EPOCHS_MAX: usize = 16;
@@ -33,7 +33,7 @@ pub struct Scanned {
     pub oldest_ms: Option<Timestamp>,
     /// The first offset that is missing between segments. Only compaction explains that.
     pub gap: Option<Offset>,
-    /// Whether a batch is invalid, or the log does not end where it did at the deletion.
+    /// Whether a batch is invalid, a segment is missing or has another size, or the log does not end where it did at the deletion.
     pub is_corrupt: bool,
 }
 
@@ -60,10 +60,18 @@ pub fn scan(disk: &dyn Disk, log: &KeptLog) -> Result<Scanned, DiskError> {
     // After a crash the start is that of an older checkpoint. As in a recovery, the epochs then show where the log began.
     let began = epochs.entries().first().map_or(log_start_offset, |first| first.start_offset.min(log_start_offset));
     let deleted_end = if log.log_end_offset.is_some() { log.log_start_offset } else { log.log_start_offset.max(began) };
-    let scanned = Scanned { deleted_end, log_start_offset, is_corrupt: segments.is_empty(), ..Scanned::default() };
+    let is_corrupt = segments.is_empty() || closed_bytes(&listing) != log.closed_bytes;
+    let scanned = Scanned { deleted_end, log_start_offset, is_corrupt, ..Scanned::default() };
     let mut progress = Progress { scanned, epochs, open: BTreeMap::new() };
 
+    // As in a recovery, an index in a gap shows a segment that vanished before the log was kept.
+    let indexes = listing.iter().filter_map(|entry| parse_offset(entry.name.strip_suffix(INDEX)?));
+    let orphans: BTreeSet<Offset> = indexes.filter(|it| *it > log_start_offset && !segments.contains_key(it)).collect();
+
     for (base_offset, entry) in segments {
+        let next_orphan = orphans.range(progress.scanned.log_end_offset..).next();
+        progress.scanned.is_corrupt |= next_orphan.is_some_and(|orphan| *orphan < base_offset);
+
         let path = log.path.join(&entry.name);
         let file = disk.open(&path, Open::Read).map_err(DiskError::new("open", &path))?;
         match progress.read_segment(base_offset, BatchScan::new(&*file, entry.len)) {

@@ -147,7 +147,8 @@ fn a_changed_byte_of_the_note_is_never_trusted() {
     let kept = keep(&disk, &mut log).unwrap().of_topic(DELETED).remove(0);
     let path = kept.path.join(NOTE);
     let note = disk.bytes(&path).unwrap();
-    assert!(find(&disk, &dir).unwrap().is_intact);
+    assert_eq!(find(&disk, &dir).map(|it| (it.is_intact, it.closed_bytes)), Some((true, kept.closed_bytes)));
+    assert!(kept.closed_bytes > 0);
     for position in 0..note.len() {
         let mut changed = note.clone();
         changed[position] ^= 1;
@@ -170,6 +171,7 @@ fn a_full_disk_takes_the_oldest_logs_first_and_those_of_an_undelete_last() {
             topic_id: Uuid::from_u128(id),
             partition: 0,
             bytes: 1000,
+            closed_bytes: 0,
             log_start_offset: 0,
             log_end_offset: None,
             high_watermark: 0,

@@ -21,11 +21,14 @@ fn kept(disk: &SimDisk) -> KeptLog {
         append_batch(&mut log, builder.build().unwrap()).unwrap();
     }
     log.end_transactions(&[(8, 0, 2)], TransactionResult::Commit, 0, NOW).unwrap();
+    let size = |base_offset: i64| disk.metadata(&opener.dir.join(format!("{base_offset:020}.log"))).unwrap().len;
+    let closed_bytes = (0..4).map(size).sum();
     KeptLog {
         path: opener.dir,
         topic_id: opener.topic_id,
         partition: 0,
         bytes: 0,
+        closed_bytes,
         log_start_offset: 0,
         log_end_offset: Some(5),
         high_watermark: 5,
@@ -62,7 +65,7 @@ fn a_flipped_byte_ends_the_valid_batches() {
 
 #[test]
 fn no_missing_segment_goes_unnoticed() {
-    for (base_offset, expected) in [(0, (0..1, None, false)), (2, (0..0, Some(2), false)), (4, (0..0, None, true))] {
+    for (base_offset, expected) in [(0, (0..1, None, true)), (2, (0..0, Some(2), true)), (4, (0..0, None, true))] {
         let disk = SimDisk::new(1);
         let log = kept(&disk);
         disk.remove_file(&log.path.join(format!("{base_offset:020}.log"))).unwrap();
@@ -70,4 +73,23 @@ fn no_missing_segment_goes_unnoticed() {
         let lost = scanned.deleted_end..scanned.log_start_offset;
         assert_eq!((lost, scanned.gap, scanned.is_corrupt), expected, "{base_offset}");
     }
+}
+
+/// A compacted log may have gaps, so only `is_corrupt` keeps it from counting as complete.
+#[test]
+fn an_emptied_segment_and_an_index_without_its_segment_are_corruption() {
+    let disk = SimDisk::new(1);
+    let mut log = kept(&disk);
+    let (segment, index) = (log.path.join(format!("{:020}.log", 2)), log.path.join(format!("{:020}.index", 2)));
+    let bytes = disk.metadata(&segment).unwrap().len;
+    disk.set_bytes(&segment, &[]);
+    assert!(scan(&disk, &log).unwrap().is_corrupt);
+
+    // The segment was gone before the log was kept.
+    log.closed_bytes -= bytes;
+    disk.remove_file(&segment).unwrap();
+    disk.set_bytes(&index, &[]);
+    assert!(scan(&disk, &log).unwrap().is_corrupt);
+    disk.remove_file(&index).unwrap();
+    assert!(!scan(&disk, &log).unwrap().is_corrupt);
 }
