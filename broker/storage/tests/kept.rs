@@ -194,3 +194,21 @@ fn a_full_disk_takes_the_oldest_logs_first_and_those_of_an_undelete_last() {
     }
     assert!(file.write_all_at(&[1; 1000], 3000).is_err());
 }
+
+#[test]
+fn a_full_disk_takes_a_log_before_the_metadata_is_known() {
+    let disk = SimDisk::new(1);
+    let (dir, mut log) = filled(&disk);
+    keep(&disk, &mut log).unwrap();
+    let logs = KeptLogs::new(Arc::new(disk.clone()));
+    let write = || ReclaimingDisk(Arc::clone(&logs)).replace(Path::new("/data/metadata"), &[1; 100]);
+    disk.limit_free_space(Some(10));
+
+    logs.add_all(0, dir.path());
+    logs.clear();
+    assert!(write().is_err() && find(&disk, &dir).is_some());
+
+    logs.add_all(0, dir.path());
+    write().unwrap();
+    assert_eq!(find(&disk, &dir), None);
+}

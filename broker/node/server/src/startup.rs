@@ -148,6 +148,11 @@ pub(crate) async fn start(
     let found = log_dirs::open(&mut config, &disk, &descriptors).await?;
     let recovery_threads = config.settings.num_recovery_threads_per_data_dir.max(1) as usize;
     let directories = Arc::new(Directories::new(found.dirs, &config.metadata_log_dir, recovery_threads, &env)?);
+    if config.process_roles.broker {
+        for (log_dir, directory) in directories.iter().enumerate().filter(|(_, it)| !it.health.is_offline()) {
+            kept.add_all(log_dir, &directory.path);
+        }
+    }
 
     let quorum_directory_id = found.quorum_id;
     let presence = match found.meeting {

@@ -12,9 +12,10 @@ use milena_protocol::types::{Offset, Timestamp};
 use parking_lot::{Mutex, ReentrantMutex};
 use uuid::Uuid;
 
-use super::KeptLog;
+use super::{KeptLog, NOTE, read_note};
 use crate::disk::Disk;
 use crate::error::DiskError;
+use crate::partition_dir::{PartitionDirKind, parse_dir_name, unique_of};
 
 const TARGET: &str = "kafka.log.LogManager";
 /// Kept logs are removed while a smaller part of the disk's bytes or inodes is free.
@@ -80,6 +81,30 @@ impl KeptLogs {
             logs.insert(key, Entry { log, log_dir, device, deleted_ms, unsynced, is_needed: false, is_taken: false });
         }
         is_new
+    }
+
+    /// Registers the logs of a locked log dir before the metadata is known, because fetching the metadata may need their
+    /// space. It skips what it cannot read. Blocks on disk I/O.
+    pub fn add_all(&self, log_dir: usize, path: &Path) {
+        for entry in self.disk.read_dir(path).unwrap_or_default() {
+            let dir = path.join(&entry.name);
+            if let Some((name, PartitionDirKind::Deleted)) = parse_dir_name(&entry.name)
+                && let Some(topic_id) = unique_of(&entry.name)
+                && let Ok(Some(log)) = read_note(&*self.disk, &dir, topic_id, name.partition)
+                && let Ok(note) = self.disk.metadata(&dir.join(NOTE))
+            {
+                self.add(log, log_dir, note.modified, None);
+            }
+        }
+    }
+
+    /// Forgets all logs, and waits for the removals that have begun.
+    pub fn clear(&self) {
+        self.logs.lock().clear();
+        let locks = self.removing.lock().clone();
+        for lock in locks.values() {
+            drop(lock.lock());
+        }
     }
 
     pub fn is_empty(&self) -> bool {

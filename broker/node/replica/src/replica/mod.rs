@@ -160,6 +160,8 @@ impl Replicas {
         kept: Arc<KeptLogs>,
         now: Timestamp,
     ) -> Self {
+        // From here on, the metadata decides which logs are kept.
+        kept.clear();
         let replicas = Self {
             applied: watch::Sender::new(host.image().offset),
             removed: directories.iter().map(|_| RemovedNames::default()).collect(),
