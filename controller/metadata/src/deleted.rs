@@ -8,9 +8,8 @@ use std::sync::Arc;
 use milena_protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use uuid::Uuid;
 
-use crate::image::PartitionRegistration;
-use crate::mirror::RestoredTopic;
-use crate::topic_config::Layers;
+use crate::registration::PartitionRegistration;
+use crate::restored_topic::RestoredTopic;
 
 /// The broker key for how long the logs of a deleted topic stay. With 0, none is kept.
 pub const DELETE_TOPIC_RETENTION_MS: &str = "delete.topic.retention.ms";
@@ -20,15 +19,6 @@ pub const DELETE_TOPIC_RETENTION_MS_DEFAULT: i64 = 86_400_000;
 pub const DELETED_TOPICS_MAX: usize = 10_000;
 /// Maximum partitions of all kept topics.
 pub const KEPT_PARTITIONS_MAX: usize = 100_000;
-
-/// The value of [`DELETE_TOPIC_RETENTION_MS`] on the node with these layers.
-pub fn retention_ms(layers: &Layers<'_>) -> i64 {
-    let dynamic = [layers.dynamic_broker, layers.dynamic_default];
-    let dynamic = dynamic.into_iter().filter_map(|keys| keys.get(DELETE_TOPIC_RETENTION_MS)).map(|value| &**value);
-    let values = dynamic.chain(layers.static_config.get(DELETE_TOPIC_RETENTION_MS).map(String::as_str));
-    let mut numbers = values.filter_map(|value| value.trim().parse::<i64>().ok());
-    numbers.find(|number| *number >= 0).unwrap_or(DELETE_TOPIC_RETENTION_MS_DEFAULT)
-}
 
 /// A deleted topic.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -28,6 +28,8 @@ pub mod reassignment;
 pub mod recently_used;
 pub mod record;
 pub mod recovery;
+mod registration;
+mod restored_topic;
 pub mod scram;
 pub mod topic_config;
 mod topic_name;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use crate::deleted::DeletedChange;
+pub use crate::restored_topic::RestoredTopic;
 
 /// The reason in [`MirrorOutcome::refused`] for items that did not fit into one operation. Repeating the change
 /// continues with them.
@@ -170,19 +171,6 @@ pub enum MirrorChange {
     Restore(RestoredTopic),
     /// A change that concerns deleted topics. It is sent for [`RESTORE`].
     Deleted(DeletedChange),
-}
-
-/// A topic that a restore creates.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RestoredTopic {
-    pub name: Arc<str>,
-    pub restore_id: Uuid,
-    pub partitions: i32,
-    /// -1 for the default.
-    pub replication_factor: i16,
-    pub configs: BTreeMap<String, String>,
-    /// Whether to run only the checks.
-    pub validate_only: bool,
 }
 
 /// A topic of the source.

@@ -13,6 +13,7 @@ mod validate;
 
 use std::collections::BTreeMap;
 
+use crate::deleted::{DELETE_TOPIC_RETENTION_MS, DELETE_TOPIC_RETENTION_MS_DEFAULT};
 use crate::image::ConfigMap;
 
 pub use definitions::{
@@ -59,4 +60,15 @@ pub struct Layers<'a> {
     pub dynamic_default: &'a ConfigMap,
     /// The keys set in `server.properties`.
     pub static_config: &'a BTreeMap<String, String>,
+}
+
+impl Layers<'_> {
+    /// The value of [`DELETE_TOPIC_RETENTION_MS`] on this node.
+    pub fn deleted_retention_ms(&self) -> i64 {
+        let dynamic = [self.dynamic_broker, self.dynamic_default];
+        let dynamic = dynamic.into_iter().filter_map(|keys| keys.get(DELETE_TOPIC_RETENTION_MS)).map(|value| &**value);
+        let values = dynamic.chain(self.static_config.get(DELETE_TOPIC_RETENTION_MS).map(String::as_str));
+        let mut numbers = values.filter_map(|value| value.trim().parse::<i64>().ok());
+        numbers.find(|number| *number >= 0).unwrap_or(DELETE_TOPIC_RETENTION_MS_DEFAULT)
+    }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use milena_mirror::undelete::peer::Found;
 use milena_replica::env::{Threads, spawn_blocking};
+use milena_replica::replica::Replicas;
 use milena_storage::Disk;
 use milena_storage::kept::KeptLog;
 use milena_storage::kept_scan::scan;
@@ -16,8 +17,6 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
-
-use crate::node::Node;
 
 /// How long a request waits for the result.
 const RESULT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -47,20 +46,25 @@ impl Default for KeptScans {
 
 impl KeptScans {
     /// The readable kept logs of a topic. `None` until all are verified. Cancel-safe.
-    pub(crate) async fn verified(&self, node: &Node, topic_id: Uuid) -> Option<Vec<Found>> {
-        let mut found = self.find_or_begin(node, topic_id);
+    pub(crate) async fn verified(&self, broker_id: i32, replicas: &Replicas, topic_id: Uuid) -> Option<Vec<Found>> {
+        let mut found = self.find_or_begin(broker_id, replicas, topic_id);
         let found = timeout(RESULT_TIMEOUT, found.wait_for(Option::is_some)).await.ok()?.ok()?;
         found.clone()
     }
 
     /// The quarantined files that a purge of the topic removes, with their sizes. `None` if the listing has panicked.
-    pub(crate) async fn quarantined(&self, node: &Node, topic_id: Uuid) -> Option<Vec<(PathBuf, u64)>> {
-        let replicas = Arc::clone(&node.replicas);
+    pub(crate) async fn quarantined(&self, replicas: &Arc<Replicas>, topic_id: Uuid) -> Option<Vec<(PathBuf, u64)>> {
+        let replicas = Arc::clone(replicas);
         spawn_blocking(self.listers.permit().await, move || replicas.quarantined_of(topic_id)).await.ok()
     }
 
-    fn find_or_begin(&self, node: &Node, topic_id: Uuid) -> watch::Receiver<Option<Vec<Found>>> {
-        let (logs, now) = (node.replicas.kept_logs(topic_id), Instant::now());
+    fn find_or_begin(
+        &self,
+        broker_id: i32,
+        replicas: &Replicas,
+        topic_id: Uuid,
+    ) -> watch::Receiver<Option<Vec<Found>>> {
+        let (logs, now) = (replicas.kept_logs(topic_id), Instant::now());
         let mut by_topic = self.by_topic.lock();
         by_topic.retain(|id, scan| {
             let is_running = scan.found.has_changed().is_ok();
@@ -70,13 +74,7 @@ impl KeptScans {
 
         let scan = by_topic.entry(topic_id).or_insert_with(|| {
             let (sender, found) = watch::channel(None);
-            tokio::spawn(scan_all(
-                node.id,
-                node.replicas.kept_disk(),
-                logs.clone(),
-                Arc::clone(&self.scanners),
-                sender,
-            ));
+            tokio::spawn(scan_all(broker_id, replicas.kept_disk(), logs.clone(), Arc::clone(&self.scanners), sender));
             Scan { logs, found, asked_at: now }
         });
         scan.asked_at = now;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use milena_config::LiveConfig;
 use milena_metadata::image::MetadataImage;
-use milena_metadata::{deleted, topic_config};
+use milena_metadata::topic_config;
 use milena_replica::replica::TopicSettings;
 use milena_storage::LogConfig;
 
@@ -34,7 +34,7 @@ impl TopicSettings for LiveTopicSettings {
     }
 
     fn delete_topic_retention_ms(&self, image: &MetadataImage) -> i64 {
-        deleted::retention_ms(&self.0.layers(image))
+        self.0.layers(image).deleted_retention_ms()
     }
 }
 

@@ -20,6 +20,7 @@ fn with_registry(source: Option<&Site>, properties: &str) -> (Site, Http) {
         lone_node(&format!("offsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n{properties}"));
     let mut registry = Http::of(&mut nodes, 1);
     if properties == AUTHORIZER {
+        nodes.set(1, "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT");
         nodes.add_listener(1, "USERS", "SASL_PLAINTEXT");
         registry = registry.logged_in("admin:secret");
     }

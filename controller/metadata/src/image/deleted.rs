@@ -6,12 +6,10 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use uuid::Uuid;
 
+use super::MetadataImage;
 use super::delta::key;
-use super::{MetadataImage, TopicImage};
-use crate::deleted::{DeletedRecord, DeletedTopic, NotKept, Source};
-use crate::mirror::MirrorState;
+use crate::deleted::{DeletedRecord, DeletedTopic, Source};
 use crate::record::Record;
-use crate::topic_name::is_internal;
 
 /// The deleted topics, by id.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -70,25 +68,5 @@ impl MetadataImage {
     pub fn undelete_source(&self, new_topic_id: Uuid, partition: i32) -> Option<&Source> {
         let undelete = self.undeleting(new_topic_id)?.undelete.as_ref()?;
         undelete.sources.get(usize::try_from(partition).ok()?)?.as_ref()
-    }
-
-    /// Why this live topic would not be kept. It does not read `delete.topic.retention.ms`.
-    pub fn why_not_kept(&self, topic: &TopicImage) -> Option<NotKept> {
-        let unstopped = self.mirrors.topic(topic.id).filter(|mirrored| mirrored.state != MirrorState::Stopped);
-        if !self.features.keeps_deleted_topics() {
-            Some(NotKept::Disabled)
-        } else if is_internal(&topic.name) {
-            Some(NotKept::Internal)
-        } else if self.is_tiered(&topic.name) {
-            Some(NotKept::Tiered)
-        } else if let Some(mirrored) = unstopped
-            && self.undeleting(topic.id).is_none()
-        {
-            Some(if mirrored.mirror.is_some() { NotKept::Mirrored } else { NotKept::Restoring })
-        } else if topic.name.ends_with("-repartition") {
-            Some(NotKept::Repartition)
-        } else {
-            None
-        }
     }
 }

@@ -45,7 +45,9 @@ pub use retention::RETENTION_PAUSED;
 pub(crate) use retention::pause_retention;
 pub use tiers::{REMOTE_STORAGE_ENABLE, REMOVAL_PAUSED, TiersImage};
 pub(crate) use tiers::{is_true, name_store, pause_removal};
-pub use topics::{PartitionRegistration, TopicImage, TopicsImage};
+pub use topics::{TopicImage, TopicsImage};
+
+pub use crate::registration::PartitionRegistration;
 
 /// The metadata of a cluster as of one offset.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use super::{PartitionRecord, RecordError};
 use crate::deleted::{
     DeletedChange, DeletedRecord, DeletedState, DeletedTopic, NewFromKept, NotKept, Replaced, Source, Undelete,
 };
-use crate::image::PartitionRegistration;
+use crate::registration::PartitionRegistration;
 
 impl DeletedRecord {
     pub(super) fn encode(&self, writer: &mut Writer<'_>) {

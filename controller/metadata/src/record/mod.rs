@@ -10,6 +10,7 @@ mod broker;
 mod deleted;
 mod mirror;
 mod mirror_change;
+mod registration;
 mod security;
 mod tier;
 mod topic;
@@ -33,9 +34,11 @@ pub use mirror::MirrorRecord;
 pub use security::{AccessControlEntryRecord, ClientQuotaRecord, UserScramCredentialRecord};
 pub use tier::{Extent, ManifestSummary, Tier, TierRecord};
 pub use topic::{
-    ClearElrRecord, LEADER_RECOVERED, LEADER_RECOVERING, NO_LEADER, NO_LEADER_CHANGE, PartitionChangeRecord,
-    PartitionRecord, RemoveTopicRecord, TopicRecord,
+    ClearElrRecord, LEADER_RECOVERED, LEADER_RECOVERING, NO_LEADER_CHANGE, PartitionChangeRecord, PartitionRecord,
+    RemoveTopicRecord, TopicRecord,
 };
+
+pub use crate::registration::NO_LEADER;
 
 const FRAME_VERSION: u32 = 1;
 /// Far above every number that Kafka has given to a record.

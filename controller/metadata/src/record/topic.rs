@@ -11,8 +11,6 @@ use crate::integrity::PartitionIntegrity;
 pub const LEADER_RECOVERED: i8 = 0;
 /// `LeaderRecoveryState` of a partition whose leader was elected uncleanly and still recovers.
 pub const LEADER_RECOVERING: i8 = 1;
-/// `Leader` of a partition without a leader.
-pub const NO_LEADER: i32 = -1;
 /// `Leader` of a [`PartitionChangeRecord`] that leaves the leader as it is.
 pub const NO_LEADER_CHANGE: i32 = -2;
 /// The tag of [`PartitionRecord::partial_election_epoch`]. Kafka has no such field, and its tags are far below.
@@ -96,7 +94,7 @@ pub struct PartitionRecord {
     pub removing_replicas: Vec<i32>,
     /// Replicas that a reassignment adds.
     pub adding_replicas: Vec<i32>,
-    /// The leader, or [`NO_LEADER`].
+    /// The leader, or [`NO_LEADER`](super::NO_LEADER).
     pub leader: i32,
     /// [`LEADER_RECOVERED`] or [`LEADER_RECOVERING`].
     pub leader_recovery_state: i8,
@@ -187,7 +185,7 @@ pub struct PartitionChangeRecord {
     pub topic_id: Uuid,
     /// The new in-sync replicas.
     pub isr: Option<Vec<i32>>,
-    /// The new leader, or [`NO_LEADER`]. With [`NO_LEADER_CHANGE`], the leader and the leader epoch are unchanged.
+    /// The new leader, or [`NO_LEADER`](super::NO_LEADER). With [`NO_LEADER_CHANGE`], the leader and the leader epoch are unchanged.
     pub leader: i32,
     /// The new replicas.
     pub replicas: Option<Vec<i32>>,

@@ -18,11 +18,11 @@ use crate::decide::response::ApiError;
 use crate::deleted::DeletedState::{self, Dropped, Kept, Purged};
 use crate::deleted::{
     DELETED_TOPICS_MAX, DeletedChange, DeletedRecord, DeletedTopic, KEPT_PARTITIONS_MAX, NotKept, Replaced,
-    retention_ms,
 };
 use crate::image::{MetadataImage, TopicImage};
-use crate::mirror::RestoredTopic;
+use crate::mirror::{MirrorState, RestoredTopic};
 use crate::record::{Record, RemoveTopicRecord};
+use crate::topic_name::is_internal;
 
 /// Maximum kept topics. The other entries give the brokers time to remove the logs of dropped topics.
 const KEPT_TOPICS_MAX: usize = DELETED_TOPICS_MAX / 10 * 9;
@@ -70,7 +70,7 @@ pub(super) fn change(
 
 fn delete(context: &Context<'_>, draft: &mut Draft, topics: &[&TopicImage]) {
     let image = context.image;
-    let has_entries = image.features.keeps_deleted_topics() && retention_ms(&context.layers()) > 0;
+    let has_entries = image.features.keeps_deleted_topics() && context.layers().deleted_retention_ms() > 0;
     let (mut kept_topics, mut kept_partitions, mut kept_bytes) = (0, 0, 0);
 
     for (index, topic) in topics.iter().enumerate() {
@@ -118,7 +118,7 @@ fn unkept(entry: &DeletedTopic, state: DeletedState) -> DeletedTopic {
 /// Removes the entries that have no use left, and makes room for new ones. It spares the entries of running undeletes,
 /// and the topics that this decision keeps.
 pub(super) fn enforce_bounds(context: &Context<'_>, draft: &mut Draft) {
-    let expired_ms = context.now.saturating_sub(retention_ms(&context.layers()));
+    let expired_ms = context.now.saturating_sub(context.layers().deleted_retention_ms());
     let is_spared = |entry: &DeletedTopic| {
         entry.undelete.is_some() || (entry.state == Kept && context.image.deleted.get(entry.id).is_none())
     };
@@ -299,4 +299,26 @@ fn replace_by_restore(
         enforce_bounds(context, draft);
     }
     Ok(())
+}
+
+impl MetadataImage {
+    /// Why this live topic would not be kept. It does not read `delete.topic.retention.ms`.
+    pub fn why_not_kept(&self, topic: &TopicImage) -> Option<NotKept> {
+        let unstopped = self.mirrors.topic(topic.id).filter(|mirrored| mirrored.state != MirrorState::Stopped);
+        if !self.features.keeps_deleted_topics() {
+            Some(NotKept::Disabled)
+        } else if is_internal(&topic.name) {
+            Some(NotKept::Internal)
+        } else if self.is_tiered(&topic.name) {
+            Some(NotKept::Tiered)
+        } else if let Some(mirrored) = unstopped
+            && self.undeleting(topic.id).is_none()
+        {
+            Some(if mirrored.mirror.is_some() { NotKept::Mirrored } else { NotKept::Restoring })
+        } else if topic.name.ends_with("-repartition") {
+            Some(NotKept::Repartition)
+        } else {
+            None
+        }
+    }
 }

@@ -17,7 +17,7 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use milena_metadata::acl::AclOperation::{self, Alter, Delete, Describe, Read};
 use milena_metadata::decide::Call;
-use milena_metadata::deleted::{DeletedChange, DeletedState, DeletedTopic, retention_ms};
+use milena_metadata::deleted::{DeletedChange, DeletedState, DeletedTopic};
 use milena_metadata::mirror::MirrorOutcome;
 use milena_mirror::undelete::api::{KEY, Listed, Request, Response};
 use milena_mirror::undelete::peer::{PREFIX, Step};
@@ -143,7 +143,7 @@ async fn list(context: &Context<'_>) -> Vec<Listed> {
         }
     }
 
-    let retention_ms = retention_ms(&node.layers(&image));
+    let retention_ms = node.layers(&image).deleted_retention_ms();
     let mut listed = Vec::new();
     for entry in visible {
         let expires = entry.state == DeletedState::Kept && !image.is_retention_paused();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use milena_metadata::acl::AclOperation::{Create, Delete, Describe, Read};
 use milena_metadata::decide::Call;
-use milena_metadata::deleted::{DeletedChange, DeletedTopic, NewFromKept, NotKept, Replaced, retention_ms};
+use milena_metadata::deleted::{DeletedChange, DeletedTopic, NewFromKept, NotKept, Replaced};
 use milena_metadata::image::{ConfigMap, MetadataImage, TopicImage};
 use milena_metadata::mirror::MirrorOutcome;
 use milena_metadata::topic_config;
@@ -224,7 +224,7 @@ fn effective_configs(node: &Node, image: &MetadataImage, entry: &DeletedTopic) -
 
 /// Why the topic would not be kept if it were deleted now.
 fn why_lost(node: &Node, image: &MetadataImage, topic: &TopicImage, replies: &BTreeMap<i32, Reply>) -> Option<String> {
-    let is_disabled = retention_ms(&node.layers(image)) <= 0;
+    let is_disabled = node.layers(image).deleted_retention_ms() <= 0;
     if let Some(reason) = image.why_not_kept(topic).or(is_disabled.then_some(NotKept::Disabled)) {
         return Some(reason.to_string());
     }
