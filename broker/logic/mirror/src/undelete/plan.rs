@@ -137,7 +137,9 @@ fn choose<'a>(
     // A follower may have missed a DeleteRecords. The leader knows the start; without it, no deleted record may return.
     let start_of = |log: &&Found| log.scanned.deleted_end;
     let of_leader = logs.iter().find(|log| log.broker_id == registration.leader).map(start_of);
-    let start = of_leader.or_else(|| logs.iter().map(start_of).max())?;
+    // After an unclean election, the offsets of a log that was given up mean other records.
+    let current = logs.iter().zip(&ranked).filter(|(_, ranked)| !ranked.is_given_up);
+    let start = of_leader.or_else(|| current.map(|(log, _)| start_of(log)).max())?;
 
     let (log, log_end_offset) = (logs[best], tails[best].tail.end_offset());
     let last_epochs = logs.iter().filter_map(|log| log.scanned.epochs.first().map(|(epoch, _)| *epoch));

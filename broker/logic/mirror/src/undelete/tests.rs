@@ -99,6 +99,16 @@ fn records_that_the_leader_has_deleted_stay_deleted() {
 }
 
 #[test]
+fn without_the_leader_the_start_of_a_log_that_was_given_up_deletes_nothing() {
+    let mut entry = entry();
+    Arc::make_mut(&mut entry.partitions[0]).integrity.passed_over = vec![3];
+    let scanned = Scanned { deleted_end: 80, log_start_offset: 80, epochs: vec![(0, 80)], ..log(3, 100).scanned };
+    let logs = [log(2, 10), Found { scanned, ..log(3, 100) }];
+    let source = Draft::new(&entry, &logs, &[1], &BTreeMap::new(), NOW).sources[0].clone().unwrap();
+    assert_eq!((source.broker_id, source.log_start_offset, source.is_complete), (2, 0, true));
+}
+
+#[test]
 fn only_a_proven_commit_in_a_complete_log_is_committed() {
     let open = with(log(1, 10), |log| log.scanned.open_transactions = vec![(5, 2, 8)]);
     let unsynced = with(open.clone(), |log| log.is_intact = false);
