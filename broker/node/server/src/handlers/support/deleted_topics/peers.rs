@@ -10,7 +10,9 @@ use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use milena_coordinator::ProducerIdAndEpoch;
 use milena_coordinator::group::request::{GroupReply, GroupRequest};
-use milena_coordinator::transaction::request::{Fate, OpenTransaction, TransactionReply, TransactionRequest};
+use milena_coordinator::transaction::request::{
+    Fate, OpenTransaction, TransactionFilter, TransactionReply, TransactionRequest,
+};
 use milena_metadata::acl::AclOperation::ClusterAction;
 use milena_mirror::undelete::api::File;
 use milena_mirror::undelete::peer::{self, PREFIX, Reply, Request, Step, Verdict};
@@ -29,6 +31,9 @@ use crate::node::Node;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a broker waits for the sender's metadata.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
+/// A transaction that begins this soon after a deletion may have records in the kept logs, because brokers lag and clocks
+/// differ. The value decides only whether an undelete waits, never a transaction's result.
+const DELETION_LAG_MS: i64 = 5_000;
 
 /// The reply of each unfenced broker, or what it is doing instead.
 pub(super) async fn ask(node: &Node, topic_id: Uuid, step: Step) -> BTreeMap<i32, Result<Reply, String>> {
@@ -177,21 +182,49 @@ async fn fates(node: &Node, topic_id: Uuid, open: &[peer::OpenTransaction]) -> R
     };
     let open: Arc<[OpenTransaction]> = open.iter().map(describe).collect();
 
+    // The producers whose last transaction began before the deletion, for each shard.
+    let age_ms = node.now().saturating_sub(entry.deleted_ms).saturating_sub(DELETION_LAG_MS);
+    let producer_ids: Vec<_> = open.iter().map(|open| open.producer.producer_id).collect();
+    let filter = TransactionFilter::new([], producer_ids, age_ms, None).map_err(|error| error.to_string())?;
+    let (filter, transactions) = (Arc::new(filter.0), &node.coordinators.transactions);
+    let mut early = BTreeMap::<i32, BTreeSet<i64>>::new();
+    for (index, result) in Box::pin(transactions.call_each(|| TransactionRequest::List(Arc::clone(&filter)))).await {
+        if let Ok(TransactionReply::Listed(listed)) = result {
+            early.insert(index, listed.iter().map(|it| it.producer_id.0).collect());
+        }
+    }
+
     let mut reply = Reply::default();
-    let transactions = &node.coordinators.transactions;
     for (index, result) in transactions.call_each(|| TransactionRequest::FindFates(Arc::clone(&open))).await {
-        let Ok(TransactionReply::Fates(fates)) = result else { continue };
+        let (Ok(TransactionReply::Fates(fates)), Some(early)) = (result, early.get(&index)) else { continue };
         reply.shards.push(index);
-        reply.verdicts.extend(fates.into_iter().map(|(position, fate)| (position, verdict(fate))));
+        for (position, fate) in fates {
+            let began_early = early.contains(&open[position].producer.producer_id);
+            reply.verdicts.push((position, verdict(fate, began_early)));
+        }
     }
     Ok(reply)
 }
 
-fn verdict(fate: Fate) -> Verdict {
+/// A producer that keeps its epoch may always be in some later transaction, on a recreated topic with the same name.
+fn verdict(fate: Fate, began_early: bool) -> Verdict {
     match fate {
+        Fate::MayBeInProgress if !began_early => Verdict::Unknown,
         Fate::InProgress | Fate::MayBeInProgress => Verdict::Pending,
         Fate::Completed(TransactionResult::Commit) => Verdict::Committed,
         Fate::Completed(TransactionResult::Abort) => Verdict::Aborted,
         Fate::Unknown => Verdict::Unknown,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_undelete_does_not_wait_for_the_later_transactions_of_a_producer() {
+        assert_eq!(verdict(Fate::MayBeInProgress, false), Verdict::Unknown);
+        assert_eq!(verdict(Fate::MayBeInProgress, true), Verdict::Pending);
+        assert_eq!(verdict(Fate::InProgress, false), Verdict::Pending);
     }
 }
