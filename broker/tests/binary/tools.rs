@@ -292,6 +292,10 @@ fn a_deleted_topic_is_listed_undeleted_and_purged() {
     let newer = kept_ids();
     assert_eq!(newer.len(), 2, "the replaced topic is kept in turn");
     for id in &newer {
+        // A repeated command does not bring a replaced topic back, even if that is the only kept one.
+        let repeated = refusal("topics --undelete --topic t --replace");
+        assert!(repeated.contains("--topic-id") && repeated.contains(id.as_str()), "{repeated}");
+
         let purge = format!("topics --purge --topic t --topic-id {id}");
         node.run(&format!("{purge} --dry-run"));
         assert!(kept_ids().contains(id));

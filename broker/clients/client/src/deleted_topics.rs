@@ -243,6 +243,7 @@ mod tests {
             bytes: 0,
             not_kept: (id == "lost").then(String::new),
             undeleting_as: (id == "begun").then(String::new),
+            has_restored_successor: false,
         };
         for (ids, topic_id, expected) in [
             ("lost a other b", None, "a b"),

@@ -90,6 +90,8 @@ pub struct Listed {
     pub not_kept: Option<String>,
     /// The name of the new topic, while an undelete is unfinished.
     pub undeleting_as: Option<String>,
+    /// Whether an undelete or a restore has created the live topic that has this name now.
+    pub has_restored_successor: bool,
 }
 
 /// What an undelete does.

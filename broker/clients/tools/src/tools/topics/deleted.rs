@@ -122,6 +122,15 @@ async fn wanted(client: &mut Client, options: &Options, topic: &Listed) -> Resul
     }
     let name = options.value("as")?.unwrap_or(&topic.name);
     let replaces = deleted_topics::occupant(client, topic, name).await?;
+    // After a replacement the name means the replaced topic, so the same command would undo its own work.
+    if replaces.is_some() && name == topic.name && topic.has_restored_successor && !options.has("topic-id") {
+        return Err(End::failed(format!(
+            "Topic {name} is already undeleted or restored, so nothing was changed. To exchange it for the topic that \
+             was deleted at {}, use --replace with --topic-id {}. To get both, use --as.",
+            time(topic.deleted_ms),
+            topic.topic_id
+        )));
+    }
     if replaces.is_some() && !options.has("replace") {
         return Err(End::failed(format!(
             "Topic {name} exists. Choose another name with --as, or delete that topic in the same step with --replace."

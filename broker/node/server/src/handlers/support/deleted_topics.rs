@@ -148,6 +148,7 @@ async fn list(context: &Context<'_>) -> Vec<Listed> {
     for entry in visible {
         let expires = entry.state == DeletedState::Kept && !image.is_retention_paused();
         let new_topic = entry.undelete.as_ref().and_then(|undelete| image.topics.by_id(undelete.topic_id));
+        let successor = image.topics.by_name(&entry.name);
         listed.push(Listed {
             name: entry.name.to_string(),
             topic_id: kafka_uuid::encode(entry.id),
@@ -157,6 +158,7 @@ async fn list(context: &Context<'_>) -> Vec<Listed> {
             bytes: sizes.get(&entry.id.as_u128()).map_or(0, |partitions| partitions.values().sum()),
             not_kept: why_not_kept(entry),
             undeleting_as: new_topic.map(|topic| topic.name.to_string()),
+            has_restored_successor: successor.is_some_and(|topic| image.mirrors.restore_id(topic.id).is_some()),
         });
     }
     listed
