@@ -528,6 +528,19 @@ fn an_undelete_and_a_purge_need_each_permission_and_have_lines() {
     assert_eq!(results(&mut cluster, "ann", "topics --purge --topic u").0, ["PurgeTopic u denied"]);
     allow(&cluster, "--operation Delete --topic u");
     assert_eq!(results(&mut cluster, "ann", "topics --purge --topic u").0, ["PurgeTopic u success"]);
+
+    // Delete on the old name does not allow the replacement of another topic.
+    cluster.run("admin", "topics --create --topic v --partitions 1");
+    cluster.connect().append("v", b"pencil");
+    cluster.run("admin", "topics --delete --topic v");
+    allow(&cluster, "--operation Read --operation Delete --topic v");
+    let replace = "topics --undelete --topic v --as t --replace --accept-not-kept";
+    let (lines, output) = results(&mut cluster, "ann", replace);
+    assert_eq!(lines, ["BeginUndelete t denied"], "{output}");
+    assert!(output.contains("Delete permission on the topic t"), "{output}");
+    allow(&cluster, "--operation Delete --topic t");
+    let (lines, output) = results(&mut cluster, "ann", replace);
+    assert_eq!(lines, ["BeginUndelete t success", "FinishUndelete t success"], "{output}");
 }
 
 #[test]
