@@ -125,7 +125,11 @@ async fn take_step(node: &Node, request: &Request) -> Result<Reply, String> {
         }
         Step::Logs => {
             until_kept(node, topic_id).await?;
-            let logs = node.kept_scans.verified(node, topic_id).await.ok_or("is verifying its kept logs")?;
+            let logs = node
+                .kept_scans
+                .verified(node.id, &node.replicas, topic_id)
+                .await
+                .ok_or("is verifying its kept logs")?;
             Ok(Reply { logs, ..Reply::default() })
         }
         Step::Fates(open) => fates(node, topic_id, open).await,
@@ -146,7 +150,7 @@ async fn until_kept(node: &Node, topic_id: Uuid) -> Result<(), String> {
 
 async fn files(node: &Node, topic_id: Uuid) -> Result<Reply, String> {
     until_kept(node, topic_id).await?;
-    let quarantined = node.kept_scans.quarantined(node, topic_id).await.ok_or("cannot list its files")?;
+    let quarantined = node.kept_scans.quarantined(&node.replicas, topic_id).await.ok_or("cannot list its files")?;
     let file = |path: &Path, bytes, is_quarantined| File {
         broker_id: node.id,
         path: path.display().to_string(),
