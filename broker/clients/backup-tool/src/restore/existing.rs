@@ -107,6 +107,8 @@ impl Existing<'_> {
             topics: vec![topic.to_owned()],
             exclude_topics: Vec::new(),
             new_name: Some(name),
+            replace: false,
+            accept_not_kept: false,
             acls: false,
             quotas: false,
             schemas: false,
