@@ -226,11 +226,12 @@ impl Replicas {
         (!is_renamed).then_some(directory)
     }
 
-    /// Whether the last run knew no defect of a replica, and the metadata had it in this log dir.
+    /// Whether the last run knew no defect of a replica, and the metadata had this very log in this log dir.
     fn was_sound(&self, log_dir: usize, partition_id: TopicIdPartition, registration: &PartitionRegistration) -> bool {
         let here = [UNASSIGNED_DIRECTORY, self.directories.get(log_dir).id];
         let is_listed = |text: String| listed_replicas(&text).is_none_or(|listed| listed.contains(&partition_id));
         registration.directory(self.host.id).is_some_and(|assigned| here.contains(&assigned))
+            && !may_be_older_copy(&registration.isr, self.host.id)
             && !(0..self.directories.len()).filter_map(|it| self.directories.read_note(it, INTEGRITY)).any(is_listed)
     }
 
@@ -246,7 +247,24 @@ impl Replicas {
     }
 }
 
+/// Whether a log that startup finds under its old name may come from a restored disk, while others have the newer records.
+/// A broker that stops leaves the ISR, and one that runs renames the log.
+fn may_be_older_copy(isr_at_deletion: &[i32], broker_id: i32) -> bool {
+    isr_at_deletion.len() > 1 && isr_at_deletion.contains(&broker_id)
+}
+
 /// The deleted topic, unless its logs are treated as if it were not listed.
 fn listed(image: &MetadataImage, topic_id: Uuid) -> Option<&Arc<DeletedTopic>> {
     image.deleted.get(topic_id).filter(|topic| !matches!(topic.state, DeletedState::NotKept(_)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_that_missed_its_deletion_is_doubted_only_if_it_was_in_sync_with_others() {
+        let isrs: [&[i32]; 4] = [&[], &[1], &[2, 3], &[2, 1]];
+        assert_eq!(isrs.map(|isr| may_be_older_copy(isr, 1)), [false, false, false, true]);
+    }
 }
