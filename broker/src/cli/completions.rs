@@ -79,7 +79,7 @@ mod tests {
             ("kafka-topics.sh --list --js", "--json"),
             ("broker-api-versions ", "--bootstrap-server --command-config --help --version --zookeeper"),
             ("backup --store list l", "list"),
-            ("backup list --", "--help --json --store"),
+            ("backup list --", "--help --json --store --topics"),
             ("features -b describe d", "describe disable downgrade"),
             ("cluster --po", "--port"),
             ("cluster cluster-id --boot", "--bootstrap-controller --bootstrap-server"),
