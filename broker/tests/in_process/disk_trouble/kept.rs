@@ -41,7 +41,7 @@ fn a_kept_log_is_intact_after_a_restart_and_goes_before_a_write_fails() {
     broker.stop();
 }
 
-/// The metadata of a backup has the topic, and does not know of its deletion.
+/// The metadata is restored from a backup that was made before the topic was deleted.
 #[test]
 fn a_kept_log_that_the_metadata_does_not_list_is_quarantined_and_no_empty_log_replaces_it() {
     let disks = Disks::new(22);
